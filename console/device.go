@@ -21,6 +21,8 @@ const (
 	maxKeys     = 8
 )
 
+const vendorAbsent = "The vendor took no part. Only the operator vouches for this device."
+
 // A certificate is a published certificate with its current status.
 type certificate struct {
 	*profile.Certificate
@@ -31,6 +33,10 @@ type certificate struct {
 // readCertificate reads the certificate at a log index. It returns nil after an error.
 func (r *request) readCertificate(at uint64, standing ledger.Standing) *certificate {
 	c := &certificate{entry: r.readEntry(at), standing: standing}
+	if a, ok := c.entry.args.(*ledger.Foreign); ok {
+		c.Certificate = a.Identity()
+		return c
+	}
 	p := ledger.PublicationOf(c.entry.args)
 	if p == nil {
 		r.ok(fmt.Errorf("entry %d publishes no certificate", at))
@@ -140,11 +146,13 @@ func (r *request) device() error {
 		}
 	}
 	r.deviceSummary(d)
-	r.receiptSection(shown)
-	r.certificateSection("Identity certificate", "wide", shown)
+	if d.Foreign == "" {
+		r.receiptSection(shown)
+		r.certificateSection("Identity certificate", "wide", shown)
+	}
 	r.timeline(d, slices.Concat(identities, d.operator))
 	r.certificateTable("Operator certificates", d.operator).Empty = r.T("No operator has issued a certificate to this device.")
-	if len(identities) > 1 {
+	if len(identities) > 1 && d.Foreign == "" {
 		r.certificateTable("All identity certificates", identities)
 	}
 	return nil
@@ -163,7 +171,11 @@ func (r *request) deviceSummary(d *device) {
 	s := r.add("Summary", "wide")
 	r.fact(s, "Owner", r.orgLink(d.Owner))
 	r.fact(s, "Holder", r.orgLink(d.Holder()))
-	if d.Independent() {
+	if f := newest.entry.Publication.ForeignDevice; f != nil {
+		r.fact(s, "Vendor", text(r.T(vendorAbsent)))
+		r.fact(s, "Vendor's certificate (SHA-256)", mono(f.Certificate))
+		r.fact(s, "Vendor's CA (SHA-256)", mono(f.CA))
+	} else if d.Independent() {
 		r.fact(s, "Activation", r.badge(d.Use.Status.String()).noting(r.T("%s, independent of the vendor", r.orgName(d.Use.By))))
 	} else if d.Use != nil {
 		r.fact(s, "Activation", r.badge(d.Use.Status.String()).noting(r.orgName(d.Use.By)))
@@ -178,6 +190,8 @@ func (r *request) deviceSummary(d *device) {
 		id := did.Device(r.channel.Consortium, r.orgName(d.Owner), serial)
 		if instance {
 			id.Kind = "nf"
+		} else if d.Foreign != "" {
+			id = did.Foreign(r.channel.Consortium, r.orgName(d.Owner), serial)
 		}
 		r.fact(s, "DID", mono(id.String()))
 	}
@@ -196,6 +210,9 @@ func (r *request) certificateSection(title, class string, c *certificate) *secti
 	s, p := r.add(title, class), c.entry.Publication
 	r.fact(s, "Status", r.status(c))
 	r.fact(s, "Subject", text(formatName(c.Subject)))
+	if p.Foreign {
+		r.fact(s, "Vendor", text(r.T(vendorAbsent)))
+	}
 	if p.CA != "" {
 		r.fact(s, "Issuer", text(formatName(c.Issuer)))
 	}

@@ -133,6 +133,8 @@ func (r *request) describe(e logEntry) (what cell, tone string) {
 	switch a := e.args.(type) {
 	case *ledger.Publish:
 		return text(r.T("Published by %s", r.nameOf(e.Publication.Owner))), "good"
+	case *ledger.Foreign:
+		return text(r.T("Published by %s without its vendor", r.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Issue:
 		return text(r.T("Operator certificate issued by %s", r.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Rekey:

@@ -138,7 +138,7 @@ func (r *request) findDID(d did.DID) string {
 		return ""
 	}
 	if d.Kind != "org" {
-		return r.findDevice(d.Parts[0], d.Parts[1])
+		return r.findDevice(d.Parts[0], strings.Join(d.Parts[1:], "/"))
 	}
 	if id, org := r.orgNamed(d.Parts[0]); org != nil {
 		return r.orgLink(id).Link
@@ -149,7 +149,7 @@ func (r *request) findDID(d did.DID) string {
 // findDevice returns the path of a vendor's device, or "". It does not need the index.
 func (r *request) findDevice(vendor, serial string) string {
 	if id, org := r.orgNamed(vendor); org != nil {
-		for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance} {
+		for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance, ledger.DeviceForeign} {
 			if hash := ledger.Device(id, kind, serial); r.record(ledger.RecordDevice, hash[:], new(ledger.DeviceRecord)) {
 				return r.devicePath(hash)
 			}

@@ -19,7 +19,7 @@ import (
 )
 
 // Authenticate implements [Issuer].
-func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error) {
+func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*Client, error) {
 	if s.cfg.CAs().named(cert.RawIssuer) {
 		e, err := s.journal.bySerial(ctx, cert.SerialNumber)
 		if err == nil && bytes.Equal(e.der, cert.Raw) {
@@ -29,6 +29,11 @@ func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate) (*Cl
 			return nil, err
 		}
 	}
+	return s.authenticateVendors(ctx, cert, sent)
+}
+
+// authenticatePublished authenticates the holder of a published identity certificate.
+func (s *Service) authenticatePublished(ctx context.Context, cert *x509.Certificate) (*Client, error) {
 	id := ledger.Sum(cert.RawSubjectPublicKeyInfo)
 	d, err := s.deviceWith(ctx, id, cert.Raw)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -33,7 +34,7 @@ var (
 // A Device is a device whose identity is published and has the status good, and which is in this operator's custody.
 type Device struct {
 	KeyID   ledger.Hash // the id by which ledger operations name its identity key; see client.Device.Key
-	Vendor  string      // the vendor's short name on the ledger
+	Vendor  string      // the vendor's short name on the ledger, or the name of a foreign CA
 	Serial  string
 	DNSName string // the first DNS name that its operator certificates get
 
@@ -41,6 +42,9 @@ type Device struct {
 	request authority.Request // its template and its row of the inventory at that time
 	names   []string          // all its DNS names, or nil if it has only DNSName
 	refusal error             // why its template gives it no certificate
+
+	foreign     *foreign.Device // set if it authenticated with a certificate of a foreign CA
+	publication []byte          // the operation that publishes it as a foreign device, if the ledger needs that
 }
 
 // A Client is an authenticated requester.
@@ -126,8 +130,9 @@ type Issuer interface {
 	// Authenticate identifies the holder of a certificate's private key. The protocol has already verified a signature
 	// by that key. The certificate is a device's published identity, self-issued or from a vendor's CA, or a certificate
 	// from this operator's CA. Authenticate refuses a certificate that is not published, good and within its validity,
-	// and a device that this operator does not hold.
-	Authenticate(ctx context.Context, cert *x509.Certificate) (*Client, error)
+	// and a device that this operator does not hold. It also accepts a certificate that a foreign CA admits. sent has
+	// the other certificates that the client sent, which may complete that chain.
+	Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*Client, error)
 	// AuthenticateKey is Authenticate for a device's bare identity key.
 	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
 	// AuthenticateCredential identifies the holder of a credential. The function proves reports whether the client has

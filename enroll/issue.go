@@ -111,6 +111,7 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 		return errors.New("enroll: the device was not authenticated by this service")
 	}
 	o.request, o.names, o.device, o.deviceKey, o.identity, o.seen = device.request, Names{}, d.ID, d.Key, d.KeyID, d
+	o.foreign, o.publication = device.foreign, device.publication
 	return device.refusal
 }
 
@@ -118,7 +119,7 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 // shows that the ledger is reachable, so that nothing is signed while it is down.
 func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
 	key, err := keyID(o.request.PublicKey)
-	if o.key = key; err != nil || key == o.deviceKey {
+	if o.key = key; err != nil || key == o.deviceKey || o.seen != nil && o.seen.Foreign && key == o.identity {
 		return err
 	}
 	owner, err := read(ctx, s.devices, key)
@@ -194,6 +195,10 @@ func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger
 	for i, e := range entries {
 		items[i] = client.Issuance{Certificate: e.der, CA: e.issuer, Evidence: ledger.Sum(e.evidence), Device: e.deviceKey,
 			Seen: seen[e.device]}
+		if len(e.publication) > 0 {
+			_, args, _ := ledger.ParseBody(e.publication) // The service wrote it.
+			items[i].Foreign, _ = args.(*ledger.Foreign)
+		}
 	}
 	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
@@ -46,7 +47,9 @@ type entry struct {
 	names             Names
 	device, deviceKey ledger.Hash
 	key               ledger.Hash
-	identity          ledger.Hash // for journal.accept: the key id of the device's identity
+	identity          ledger.Hash     // for journal.accept: the key id of the device's identity
+	foreign           *foreign.Device // for journal.accept
+	publication       []byte
 	party             string
 	parent, family    string
 	account           string
@@ -96,13 +99,13 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 			names, _ := json.Marshal(e.names) // strings cannot fail
 			isNew := t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
 				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor, account, credential,
-				credential_uses)
-				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20)
+				credential_uses, publication)
+				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)
 				ON CONFLICT (id) DO NOTHING`,
 				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
 				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
 				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor, e.account, e.credential,
-				e.credentialUses)
+				e.credentialUses, e.publication)
 			if !isNew {
 				refusals[i] = replayed()
 			} else {
@@ -110,6 +113,9 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 			}
 			if refusals[i] == nil {
 				e.claim.Record(t, e.id)
+			}
+			if refusals[i] == nil && e.foreign != nil {
+				e.foreign.Watch(t, now)
 			}
 		}
 	})
@@ -230,7 +236,7 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
 	entries, err := store.Collect(ctx, j.reads, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
 		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
-		revoke_for, issuer, key_id, party, family, account, credential, credential_uses, confirm_by > 0
+		revoke_for, issuer, key_id, party, family, account, credential, credential_uses, confirm_by > 0, publication
 		FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
 }
@@ -243,7 +249,7 @@ func newEntry(into **entry) []any {
 		store.JSON(&e.names),
 		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
 		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family, &e.account, &e.credential,
-		&e.credentialUses, &e.unconfirmed}
+		&e.credentialUses, &e.unconfirmed, &e.publication}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

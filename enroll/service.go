@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
@@ -64,6 +66,8 @@ type Config struct {
 	Retention time.Duration
 	// Trail records every issuance and revocation. It may be nil.
 	Trail *audittrail.Trail
+	// Outbound is the policy for the CRLs of foreign CAs.
+	Outbound outbound.Policy
 	// Logger receives the failures of background work. Nil discards them.
 	Logger *slog.Logger
 	// Now is the clock. Nil means time.Now.
@@ -77,14 +81,16 @@ type Service struct {
 	purges  *store.Writer
 	names   namespaceCache
 	catalog *catalog.Catalog
+	foreign *foreign.Registry
 
 	credentials *Credentials
 
-	devices       *store.Batcher[ledger.Hash, *client.Device]
-	statuses      *store.Batcher[uint64, *client.Standing]
-	searches      *share.Slots
-	requests      *store.Batcher[*order, outcome]
-	confirmations *store.Batcher[string, bool]
+	devices        *store.Batcher[ledger.Hash, *client.Device]
+	statuses       *store.Batcher[uint64, *client.Standing]
+	foreignDevices *store.Batcher[[3]ledger.Hash, []*client.Device]
+	searches       *share.Slots
+	requests       *store.Batcher[*order, outcome]
+	confirmations  *store.Batcher[string, bool]
 }
 
 var _ Issuer = (*Service)(nil)
@@ -110,6 +116,8 @@ func New(cfg Config) (*Service, error) {
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
+	s.foreign = foreign.New(foreign.Config{DB: cfg.DB, Outbound: cfg.Outbound, Now: cfg.Now})
+	s.foreignDevices = store.NewBatcher(s.readTriples)
 	s.searches = newSearches()
 	s.requests = store.NewBatcher(s.issueBatch)
 	s.confirmations = store.NewBatcher(s.journal.confirm)
@@ -126,7 +134,17 @@ func (s *Service) Run(ctx context.Context) {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced rows of the inventory", time.Minute, s.catalog.Sweep)
 	})
 	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", 10*time.Second, s.Purge) })
+	wg.Go(func() {
+		daemon.Every(ctx, s.cfg.Logger, "delete replaced delivery notes", time.Minute, s.foreign.Sweep)
+	})
+	wg.Go(func() {
+		daemon.Every(ctx, s.cfg.Logger, "follow the CRLs of foreign CAs", 5*time.Second, s.foreign.Refresh)
+	})
+	wg.Go(func() {
+		daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error { return drain(ctx, s.checkForeign) })
+	})
 	wg.Wait()
+	s.foreignDevices.Stop()
 	s.requests.Stop()
 	s.devices.Stop()
 	s.statuses.Stop()

@@ -21,7 +21,7 @@ import (
 // The response headers of forward auth, in the canonical form of net/http.
 const (
 	HeaderDID    = "X-Quorate-Did"    // of an admitted client
-	HeaderVendor = "X-Quorate-Vendor" // of an admitted client; empty for an operator's own names
+	HeaderVendor = "X-Quorate-Vendor" // of an admitted client; empty for an operator's own names; OPERATOR/foreign-NAME for a foreign device
 	HeaderSerial = "X-Quorate-Serial" // of an admitted client; may be empty
 	HeaderReason = "X-Quorate-Reason" // the slug of the reason for a refusal
 )

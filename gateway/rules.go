@@ -78,6 +78,9 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 
 // coversKind reports whether a certificate matches the rule in the facts that never change.
 func (r Rule) coversKind(c *mirror.Certificate) bool {
+	if c.Foreign && len(r.Vendors)+len(r.Holders)+len(r.Zones) == 0 {
+		return false // Any operator can publish a foreign device under any profile, so the rule must name the operator.
+	}
 	return matches(r.Profiles, c.Profile) && matches(r.Vendors, c.Vendor) && r.coversZone(c)
 }
 

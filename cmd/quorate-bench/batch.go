@@ -46,6 +46,7 @@ func newBenchBatch() *cobra.Command {
           receipts. That load runs before and after the batch.
   station "quorate batch station" signs CSRs from 16 clients, stores them durably and uploads them meanwhile, against
           the target of 1,000 requests a second
+  foreign the first CMP enrolments of foreign devices, against those of published devices
 
 Then restart the members, and report their disk, memory and restart time. A million devices need about 15 GB of disk.`,
 		Example: "  quorate-bench batch\n  quorate-bench batch --devices 1000000 --json",
@@ -86,6 +87,10 @@ type batchFigures struct {
 	StationRatio     float64 `json:"station_ratio"` // to the target
 	StationPeakMiB   float64 `json:"station_peak_mib"`
 
+	FirstContactPerSecond float64 `json:"first_contact_per_second"`
+	CMPPerSecond          float64 `json:"cmp_per_second"`
+	FirstContactRatio     float64 `json:"first_contact_ratio"`
+
 	MakePeakMiB   float64 `json:"make_peak_mib"`
 	CheckPeakMiB  float64 `json:"check_peak_mib"`
 	SubmitPeakMiB float64 `json:"submit_peak_mib"`
@@ -113,6 +118,8 @@ func (r *batchFigures) table(out io.Writer) {
 	row("ratio", "%.2f", r.SubmitRatio)
 	row("batch station, CSRs from 16 clients", "%.0f/s, at most %.0f MiB", r.StationPerSecond, r.StationPeakMiB)
 	row("ratio to the target of 1,000/s", "%.2f", r.StationRatio)
+	row("first contact of foreign devices by CMP", "%.0f/s (published devices: %.0f/s)", r.FirstContactPerSecond, r.CMPPerSecond)
+	row("ratio", "%.2f", r.FirstContactRatio)
 	row("bytes per certificate", "%d in the batch, %d in the receipts, %d on a node's disk", r.BatchBytes, r.ReceiptsBytes, r.NodeDiskBytes)
 	row("memory per node", "%.0f MiB after the batch, %.0f MiB after a restart", r.NodeLoadedMiB, r.NodeRestartedMiB)
 	row("restart of all members", "%.2f s", r.RestartSeconds)
@@ -135,6 +142,9 @@ func (b *batchBench) run() (*batchFigures, error) {
 	err := b.make(r)
 	if err == nil {
 		err = b.upload(r)
+	}
+	if err == nil {
+		err = b.firstContact(r)
 	}
 	if err := errors.Join(err, server.StopAll(b.running)); err != nil {
 		return nil, err

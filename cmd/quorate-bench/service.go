@@ -145,6 +145,12 @@ func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]w
 	if err != nil {
 		return nil, fmt.Errorf("creating ACME accounts: %w", err)
 	}
+	devices, err := b.published(s)
+	return []workload{{"ACME", s.process, orders, &r.ACME}, {"CMP", s.process, s.enrolments(devices), &r.CMP}}, err
+}
+
+// published returns the published devices of a service's operator for the whole run.
+func (b *enrollBench) published(s *serviceProcess) (chan device, error) {
 	n := b.concurrency + b.turns*b.perTurn
 	b.logf("publishing and transferring %s", cli.Count(n, "device"))
 	devices := make(chan device, n)
@@ -157,8 +163,13 @@ func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]w
 			devices <- d
 		}
 	}
+	return devices, nil
+}
+
+// enrolments returns a function that enrols the next device by CMP.
+func (s *serviceProcess) enrolments(devices chan device) requestFunc {
 	client := &cmp.Client{URL: s.url + cmp.Path, Roots: s.roots, HTTP: s.web}
-	enrol := func(ctx context.Context, _ int) error {
+	return func(ctx context.Context, _ int) error {
 		key, err := newP256()
 		if err == nil {
 			d := <-devices
@@ -166,7 +177,6 @@ func (b *enrollBench) serviceWorkloads(s *serviceProcess, r *enrollFigures) ([]w
 		}
 		return err
 	}
-	return []workload{{"ACME", s.process, orders, &r.ACME}, {"CMP", s.process, enrol, &r.CMP}}, nil
 }
 
 // orders creates an account for each client, from a credential that is bound to the client's name.

@@ -42,7 +42,8 @@ groups:
           quorate_expiry_timestamp_seconds{renewal="automatic",kind="trust_policy"} - time() < 30 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind="app_proof"} - time() < 10 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind=~".*responder.*"} - time() < 2 * 86400
-          or quorate_expiry_timestamp_seconds{renewal="automatic"} - time() < 6 * 3600
+          or quorate_expiry_timestamp_seconds{renewal="automatic",kind!="foreign_crl"} - time() < 6 * 3600
+          or quorate_expiry_timestamp_seconds{kind="foreign_crl"} - time() < 0
         for: 15m
         labels:
           severity: ticket

@@ -8,6 +8,7 @@
 package cmp
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -32,7 +33,7 @@ const Path = "/.well-known/cmp"
 
 // Issuer is the part of [enroll.Issuer] that CMP needs.
 type Issuer interface {
-	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*enroll.Client, error)
 	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*enroll.Client, error)
 	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
 	Result(ctx context.Context, id string) (*enroll.Issued, error)
@@ -236,7 +237,16 @@ func (s *server) authenticate(ctx context.Context, m *message) (*x509.Certificat
 	if err != nil {
 		return nil, nil, err
 	}
-	client, err := s.Issuer.Authenticate(ctx, cert)
+	var sent []*x509.Certificate
+	for _, raw := range m.ExtraCerts {
+		if bytes.Equal(raw.FullBytes, cert.Raw) {
+			continue
+		}
+		if c, err := x509.ParseCertificate(raw.FullBytes); err == nil {
+			sent = append(sent, c)
+		}
+	}
+	client, err := s.Issuer.Authenticate(ctx, cert, sent...)
 	return cert, client, err
 }
 

@@ -36,7 +36,7 @@ const maxRequestSize = 16 << 10
 
 // Issuer is the part of [enroll.Issuer] that EST needs.
 type Issuer interface {
-	Authenticate(ctx context.Context, cert *x509.Certificate) (*enroll.Client, error)
+	Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*enroll.Client, error)
 	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*enroll.Client, error)
 	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
 	Result(ctx context.Context, id string) (*enroll.Issued, error)

@@ -68,7 +68,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*enroll.Cli
 	id, password, hasPassword := r.BasicAuth()
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		peer := r.TLS.PeerCertificates[0]
-		client, err := s.Issuer.Authenticate(ctx, peer)
+		client, err := s.Issuer.Authenticate(ctx, peer, r.TLS.PeerCertificates[1:]...)
 		if _, refused := reason.CodeOf(err); !refused || !hasPassword {
 			return client, peer.Raw, err
 		}

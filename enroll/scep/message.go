@@ -42,6 +42,7 @@ type message struct {
 	transactionID string
 	nonce         []byte
 	signer        *x509.Certificate // has an RSA key
+	certificates  []*x509.Certificate
 	envelope      []byte
 }
 
@@ -50,7 +51,7 @@ func parseMessage(der []byte) (*message, error) {
 	if err != nil || len(signed.Signers) != 1 || signed.GetOnlySigner() == nil {
 		return nil, reason.New(reason.RequestMalformed, "the message is not a CMS SignedData with one signer and its certificate")
 	}
-	m := &message{der: der, signer: signed.GetOnlySigner(), envelope: signed.Content}
+	m := &message{der: der, signer: signed.GetOnlySigner(), certificates: signed.Certificates, envelope: signed.Content}
 	if key, ok := m.signer.PublicKey.(*rsa.PublicKey); !ok || key.N.BitLen() < minKeyBits || key.N.BitLen() > maxKeyBits {
 		return nil, reason.New(reason.KeyNotAccepted, "SCEP needs a signer with an RSA key of %d to %d bits", minKeyBits, maxKeyBits)
 	}

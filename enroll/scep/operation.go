@@ -73,7 +73,7 @@ func (s *server) series(m *message) enroll.Series {
 // section 7.6). The refusal is therefore the same until the content has proved to be a valid request, and, unless the
 // signer is authenticated, one for the signer's own key.
 func (s *server) issue(ctx context.Context, m *message, ra RA) (*enroll.Issued, error) {
-	client, refusal := s.Issuer.Authenticate(ctx, m.signer)
+	client, refusal := s.Issuer.Authenticate(ctx, m.signer, m.certificates...)
 	if _, refused := reason.CodeOf(refusal); refusal != nil && !refused {
 		return nil, refusal
 	}

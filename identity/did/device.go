@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -15,14 +16,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// deriveDevice returns the derivation for devices that are named by ledger.DeviceSerial or by ledger.DeviceInstance.
+// deriveDevice returns the derivation for devices with one kind of identifier, such as ledger.DeviceSerial.
 func deriveDevice(namedBy uint8) func(*resolution) (*state, error) {
 	return func(r *resolution) (*state, error) {
 		vendor, _, err := r.registration(r.Parts[0])
 		if err != nil {
 			return nil, err
 		}
-		d := &device{id: ledger.Device(vendor, namedBy, r.Parts[1])}
+		d := &device{id: ledger.Device(vendor, namedBy, strings.Join(r.Parts[1:], "/"))}
 		entries, err := r.entries("device", func(x *index) ([]uint64, error) { return x.deviceVersion(d.id, r.includes) })
 		if err != nil {
 			return nil, err
@@ -99,7 +100,7 @@ func (d *device) concerns(e *entry) bool {
 	switch e.args.(type) {
 	case nil:
 		return false
-	case *ledger.Publish, *ledger.Rekey, *ledger.Retire:
+	case *ledger.Publish, *ledger.Foreign, *ledger.Rekey, *ledger.Retire:
 		return e.Op.Effects.Device != nil && *e.Op.Effects.Device == d.id
 	}
 	return slices.ContainsFunc(d.certificates, func(c *certificate) bool { return c.statusAfter(e) != ledger.NoStatus })
@@ -111,7 +112,9 @@ func (d *device) apply(e *entry) error {
 			c.status, c.changed = status, e.index
 		}
 	}
-	switch e.args.(type) {
+	switch a := e.args.(type) {
+	case *ledger.Foreign: // Its earlier publications are revoked.
+		d.certificates = []*certificate{{Certificate: a.Identity(), published: e, status: ledger.Good}}
 	case *ledger.Retire:
 		d.retired = true
 	case *ledger.Publish, *ledger.Rekey:

@@ -33,6 +33,8 @@ func kindOf(name string) *kind {
 		return &kind{[]string{"org", "serial"}, deriveDevice(ledger.DeviceSerial)}
 	case "nf":
 		return &kind{[]string{"org", "instance id"}, deriveDevice(ledger.DeviceInstance)}
+	case "foreign":
+		return &kind{[]string{"operator", "vendor", "serial"}, deriveDevice(ledger.DeviceForeign)}
 	case "person":
 		return &kind{[]string{"id"}, derivePerson}
 	}
@@ -47,7 +49,7 @@ const (
 // A DID is a did:quorate identifier. Its fields are not percent-encoded.
 type DID struct {
 	Consortium string
-	Kind       string   // "org", "device", "nf" or "person"
+	Kind       string   // "org", "device", "nf", "foreign" or "person"
 	Parts      []string // for example, a vendor's name and a serial
 }
 
@@ -57,6 +59,11 @@ func Organisation(consortium, name string) DID { return DID{consortium, "org", [
 // Device returns the DID of a vendor's device.
 func Device(consortium, vendor, serial string) DID {
 	return DID{consortium, "device", []string{vendor, serial}}
+}
+
+// Foreign returns the DID of an operator's foreign device, whose name is VENDOR/SERIAL.
+func Foreign(consortium, operator, name string) DID {
+	return DID{consortium, "foreign", append([]string{operator}, strings.SplitN(name, "/", 2)...)}
 }
 
 // String returns the only valid spelling of the DID.
@@ -87,6 +94,9 @@ func Parse(s string) (DID, error) {
 	d := DID{Consortium: parts[0], Kind: parts[1], Parts: parts[2:]}
 	if want := kindOf(d.Kind).parts; len(d.Parts) != len(want) {
 		return DID{}, reason.New(reason.InvalidDID, "want %s<consortium>:%s:<%s>", methodPrefix, d.Kind, strings.Join(want, ">:<"))
+	}
+	if d.Kind == "foreign" && !ledger.ValidForeignName(d.Parts[1]) {
+		return DID{}, reason.New(reason.InvalidDID, "%.100q is not the name of a foreign CA", d.Parts[1])
 	}
 	if d.String() != s {
 		return DID{}, reason.New(reason.InvalidDID, "the percent-encoding is not canonical: write %s", d)

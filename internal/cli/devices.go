@@ -13,6 +13,9 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
+// VendorAbsent is what the commands say about a foreign device.
+const VendorAbsent = "the vendor took no part, and only the operator vouches for the device"
+
 // DeviceName returns the serial or instance id in a device's newest certificate.
 func DeviceName(l *client.VerifiedHistory) string {
 	certs := l.History.Certificates
@@ -32,6 +35,9 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 		return nil, errors.New("the log entry is not a publication")
 	}
 	_, args, err := ledger.ParseBody(e.Op.Body)
+	if a, ok := args.(*ledger.Foreign); ok {
+		return a.Identity(), nil
+	}
 	pub := ledger.PublicationOf(args)
 	if err != nil || pub == nil {
 		return nil, errors.New("the log entry is not a publication")
@@ -96,7 +102,9 @@ func currentActivation(l *client.VerifiedHistory) *verify.Standing {
 // DescribeCustody describes in one line which organisation holds a device, and whether the device is activated or retired.
 func DescribeCustody(l *client.VerifiedHistory) string {
 	out := "held by " + l.Names[l.Holder]
-	if l.Holder == l.Owner {
+	if l.Foreign() {
+		out += "; " + VendorAbsent
+	} else if l.Holder == l.Owner {
 		out += ", its owner"
 	}
 	if claim := currentActivation(l); claim != nil {

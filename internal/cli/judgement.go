@@ -42,6 +42,7 @@ type shownPublication struct {
 	Owner    string    `json:"owner,omitempty"`
 	Voucher  string    `json:"voucher,omitempty"`  // the id of the endorsing line key or CA key
 	Evidence string    `json:"evidence,omitempty"` // "line-key", or "chain" for a CA
+	Foreign  bool      `json:"foreign,omitempty"`  // the vendor of the device took no part
 
 	OwnerName string `json:"-"` // replaces Owner in text; empty if the command works offline
 }
@@ -151,7 +152,7 @@ func (j *Judgement) Line(word string) string {
 // ShowPublished converts a verified receipt for printing.
 func ShowPublished(p *verify.Published) *shownPublication {
 	e := p.Effects
-	out := &shownPublication{Leaf: p.Leaf, Size: p.Size, Log: p.Log, Time: e.Time.Time()}
+	out := &shownPublication{Leaf: p.Leaf, Size: p.Size, Log: p.Log, Time: e.Time.Time(), Foreign: e.Foreign}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}
@@ -177,6 +178,9 @@ func (p *shownPublication) Print(w io.Writer) {
 			endorser = "CA key"
 		}
 		fmt.Fprintf(w, "endorser   %s %s\n", endorser, p.Voucher)
+	}
+	if p.Foreign {
+		fmt.Fprintf(w, "foreign    %s\n", VendorAbsent)
 	}
 }
 

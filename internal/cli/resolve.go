@@ -24,7 +24,8 @@ import (
 
 // DeviceNameHelp is the paragraph of a help text that explains how to name a device.
 const DeviceNameHelp = `CERT is a certificate file, or a device as ORG/SERIAL or as a did:quorate DID. An existing file takes precedence over
-a device of the same name. The command verifies that the device's certificates have that owner and serial.`
+a device of the same name. A foreign device is OPERATOR/foreign-NAME/SERIAL.
+The command verifies that the device's certificates have that owner and serial.`
 
 // IsDeviceName reports whether a command-line argument is a DID or has the form ORG/SERIAL. An existing file is never
 // a device name, and neither is a path with the extension of a certificate file.
@@ -68,7 +69,7 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	kind, ok := map[string]uint8{"device": ledger.DeviceSerial, "nf": ledger.DeviceInstance}[d.Kind]
+	kind, ok := map[string]uint8{"device": ledger.DeviceSerial, "nf": ledger.DeviceInstance, "foreign": ledger.DeviceForeign}[d.Kind]
 	if !ok {
 		return nil, input.Usage(fmt.Errorf("%s is not the DID of a device or network function", name))
 	}
@@ -77,12 +78,15 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 	if own := strings.Join(origin[:max(len(origin)-2, 0)], "/"); d.Consortium != own {
 		return nil, input.Usage(fmt.Errorf("%s belongs to consortium %s, but the trust policy is for %s", name, d.Consortium, own))
 	}
-	return r.find(ctx, d.Parts[0], d.Parts[1], kind)
+	return r.find(ctx, d.Parts[0], strings.Join(d.Parts[1:], "/"), kind)
 }
 
 // BySerial returns the verified history of the device with a serial or instance id. org is the short name of its owner.
 // The error has the code reason.UnknownOrganisation or reason.UnknownCertificate if the node knows no such device.
 func (r *Resolver) BySerial(ctx context.Context, org, serial string) (*client.VerifiedHistory, error) {
+	if strings.HasPrefix(serial, ledger.ForeignPrefix) {
+		return r.find(ctx, org, serial, ledger.DeviceForeign, ledger.DeviceSerial)
+	}
 	return r.find(ctx, org, serial, ledger.DeviceSerial, ledger.DeviceInstance)
 }
 
@@ -183,6 +187,9 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 	history, err := r.Device(ctx, arg)
 	if err != nil {
 		return nil, err
+	}
+	if history.Foreign() {
+		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; give one of its operator certificates, or see quorate history", arg)
 	}
 	i := CurrentCertificate(history, time.Now())
 	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s", arg, history.Certificates[i].Leaf,

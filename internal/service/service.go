@@ -159,7 +159,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	cas := func() *enroll.CAs { return &ca.State().CAs }
 	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
 		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
-		Retention: retention(ca.cfg.Audit.JournalRetentionDays), Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+		Retention: retention(ca.cfg.Audit.JournalRetentionDays), Trail: env.Trail, Outbound: env.Outbound, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,8 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	mountCertificateSearch(env, issuer)
 	mountVendorRevocations(env, issuer)
 	mountTemplates(env, issuer)
-	mountInventory(env, issuer.Catalog())
+	mountInventory(env, issuer.Catalog(), issuer.Foreign())
+	mountForeign(env, issuer.Foreign())
 	s.Go(func(ctx context.Context) {
 		s.Keeper.Wait(ctx)
 		issuer.Run(ctx)

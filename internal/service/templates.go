@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/ledger"
@@ -96,7 +97,7 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		func(ctx context.Context, in RenderRequest) (Rendering, error) { return render(ctx, env, issuer, in) })
 }
 
-func mountInventory(env *component.Env, c *catalog.Catalog) {
+func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registry) {
 	target := func(ctx context.Context, device string) string {
 		admin.Target(ctx, fmt.Sprintf("device:%.200s", device))
 		return device
@@ -106,7 +107,7 @@ func mountInventory(env *component.Env, c *catalog.Catalog) {
 			known := map[string]bool{}
 			for _, row := range in.Rows {
 				if !known[row.Vendor] {
-					if err := checkVendor(ctx, env, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line)); err != nil {
+					if err := checkVendor(ctx, env, cas, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line)); err != nil {
 						return catalog.Progress{}, err
 					}
 					known[row.Vendor] = true
@@ -128,7 +129,7 @@ func mountInventory(env *component.Env, c *catalog.Catalog) {
 	addCARoute(env, "inventory/update", "inventory.update", "Change or add the row of a device.", false,
 		func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
 			vendor, _, _ := strings.Cut(target(ctx, in.Device), "/")
-			if err := checkVendor(ctx, env, vendor, in.Device); err != nil {
+			if err := checkVendor(ctx, env, cas, vendor, in.Device); err != nil {
 				return catalog.Row{}, err
 			}
 			return c.UpdateRow(ctx, in)
@@ -140,7 +141,10 @@ func mountInventory(env *component.Env, c *catalog.Catalog) {
 }
 
 // checkVendor refuses a misspelt vendor, because its row would reserve names and never apply to a device.
-func checkVendor(ctx context.Context, env *component.Env, vendor, position string) error {
+func checkVendor(ctx context.Context, env *component.Env, cas *foreign.Registry, vendor, position string) error {
+	if ledger.ValidForeignName(vendor) {
+		return cas.Check(ctx, vendor)
+	}
 	_, err := env.Ledger.Organisation(ctx, vendor)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return reason.New(reason.InventoryInvalid, "%.200s: the ledger has no organisation %.64q", position, vendor)
@@ -181,6 +185,9 @@ func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in 
 // deviceID returns the ledger's id of a device that is named as VENDOR/SERIAL.
 func deviceID(ctx context.Context, env *component.Env, device string) (ledger.Hash, error) {
 	vendor, serial, _ := strings.Cut(device, "/")
+	if ledger.ValidForeignName(vendor) {
+		return ledger.Device(env.Organisation.ID, ledger.DeviceForeign, device), nil
+	}
 	org, err := env.Ledger.Organisation(ctx, vendor)
 	if errors.Is(err, ledger.ErrNotFound) {
 		err = reason.New(reason.ClientNotPublished, "there is no organisation %q; name a device as VENDOR/SERIAL", vendor)

@@ -33,6 +33,12 @@ type VerifiedHistory struct {
 	OperatorCertificates []*verify.Standing // statuses, parallel to History.OperatorCertificates
 }
 
+// Foreign reports whether the device's vendor took no part. Its Certificates are then publications without a certificate,
+// of which only the last can be good.
+func (l *VerifiedHistory) Foreign() bool {
+	return l.History.Certificates[0].Publication.Publication.Foreign
+}
+
 // History fetches and verifies the history of the device with the given device hash. The proofs must be from a tree
 // that includes the log index at; otherwise the error has the code reason.Stale. Pass 0 to accept any tree.
 func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {

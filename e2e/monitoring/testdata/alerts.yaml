@@ -90,6 +90,8 @@ tests:
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="token_keys",renewal="automatic"}', values: '86400x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="bad",kind="app_proof",renewal="automatic"}', values: '777600x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="app_proof",renewal="automatic"}', values: '1123200x40'}
+      - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="bad",kind="foreign_crl",renewal="automatic"}', values: '60x40'}
+      - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="foreign_crl",renewal="automatic"}', values: '7200x40'}
       - {series: 'quorate_task_failing{job="quorate-TaskFailing",instance="bad",task="publish the status list"}', values: '1x40'}
       - {series: 'quorate_task_failing{job="quorate-TaskFailing",instance="good",task="publish the status list"}', values: '0x20 1x19'}
       - {series: 'quorate_quota_used_ratio{job="quorate-QuotaNearLimit",instance="bad"}', values: '0.81x40'}
@@ -195,7 +197,7 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateExpiryImminent",alertstate="firing",job="quorate-ExpiryImminent"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateRenewalFailed",alertstate="firing",job="quorate-RenewalFailed"})',
-          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 4}]}
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 5}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateTaskFailing",alertstate="firing",job="quorate-TaskFailing"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateQuotaNearLimit",alertstate="firing",job="quorate-QuotaNearLimit"})',

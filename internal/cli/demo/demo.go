@@ -44,8 +44,9 @@ func newDemo() *cobra.Command {
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
 		Short: "Run through the main features, from bootstrapping a consortium to revoking a device",
 		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline and by OCSP.
-Enrol one device at an operator's CA, sign a subscriber in to an app, and revoke the device. Then continue without one
-member, wipe and recover that member, and check every directory. The demo needs nothing but this binary.`,
+Enrol one device at an operator's CA, and one whose vendor is not in the consortium. Sign a subscriber in to an app, and revoke
+the first device. Then continue without one member, wipe and recover that member, and check every directory.
+The demo needs nothing but this binary.`,
 		Example: "  quorate demo\n  quorate demo --devices 5000 --dir /tmp/q-demo\n  quorate demo --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -130,6 +131,7 @@ func (d *demo) run() error {
 		{"OCSP: ask every member about one device", d.askGood},
 		{"transfer it to op-one", d.transfer},
 		{"enrol it at op-one's CA by CMP", d.enrol},
+		{"enrol a device whose vendor is not in the consortium", d.enrolForeign},
 		{"sign a subscriber of op-two in to an app of op-one", d.signIn},
 		{"revoke it with two of three admin keys", d.revoke},
 		{"OCSP: ask every member again", d.askRevoked},

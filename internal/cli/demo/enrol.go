@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"crypto"
 	"crypto/rand"
 	"crypto/x509"
 	"fmt"
@@ -69,25 +70,43 @@ func (d *demo) enrol() (string, error) {
 	if err := d.startServices(); err != nil {
 		return "", err
 	}
-	opOne := d.services[0]
-	root, err := os.ReadFile(opOne.RootFile())
-	if err != nil {
-		return "", err
-	}
-	c := &cmp.Client{URL: opOne.Config.HTTP.URL + cmp.Path, Roots: x509.NewCertPool()}
-	c.Roots.AppendCertsFromPEM(root)
 	identity, err := x509.ParseCertificate(d.victimDER())
 	if err != nil {
 		return "", err
 	}
-	key, err := ca.GenerateKey(profile.P256, rand.Reader)
-	if err != nil {
-		return "", err
-	}
-	if d.enrolled, err = c.Enroll(d.ctx, identity, d.victimKey, key); err != nil {
+	if d.enrolled, err = d.enrolByCMP(identity, d.victimKey); err != nil {
 		return "", err
 	}
 	return d.enrolled.DNSNames[0], nil
+}
+
+// enrolForeign lets op-one register a vendor's CA and delivery note, and enrols a device with the vendor's certificate.
+func (d *demo) enrolForeign() (string, error) {
+	bought, err := operators.BuyForeign(d.ctx, d.services[0].AdminFile(), 1)
+	if err != nil {
+		return "", err
+	}
+	cert, err := d.enrolByCMP(bought[0].Certificate, bought[0].Key)
+	if err != nil {
+		return "", err
+	}
+	return cert.DNSNames[0], nil
+}
+
+// enrolByCMP gets a certificate for a new key from op-one's CA.
+func (d *demo) enrolByCMP(identity *x509.Certificate, identityKey crypto.Signer) (*x509.Certificate, error) {
+	opOne := d.services[0]
+	root, err := os.ReadFile(opOne.RootFile())
+	if err != nil {
+		return nil, err
+	}
+	c := &cmp.Client{URL: opOne.Config.HTTP.URL + cmp.Path, Roots: x509.NewCertPool()}
+	c.Roots.AppendCertsFromPEM(root)
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return c.Enroll(d.ctx, identity, identityKey, key)
 }
 
 // proveEnrolled shows that the operator certificate was revoked together with the device's identity.

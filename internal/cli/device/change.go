@@ -92,6 +92,9 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 			if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
 				return err
 			}
+			if len(x.foreign) > 0 {
+				return x.changeForeign(cmd.Context(), names)
+			}
 			if s.Offering() {
 				return x.offer(cmd, names)
 			}

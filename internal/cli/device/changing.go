@@ -30,8 +30,9 @@ type changing struct {
 	keys   []ledger.Signer
 	s      *signing.Session
 
-	devices     map[string][]client.Item // the certificates of each argument that names a device
-	deviceScope ledger.Scope             // replaces change.Scope for those arguments
+	devices     map[string][]client.Item  // the certificates of each argument that names a device
+	foreign     []*client.VerifiedHistory // the arguments that name foreign devices, which have no certificates
+	deviceScope ledger.Scope              // replaces change.Scope for those arguments
 
 	unfinished error  // the named devices that still have a key after the run
 	shortfall  string // caches the message about missing admin signatures

@@ -71,6 +71,10 @@ func (v *lifeStep) device(ctx context.Context, arg string) (d *device, err error
 	if err != nil {
 		return nil, err
 	}
+	if life != nil && life.Foreign() {
+		key, err := ledger.ParseHash(life.Keys[0])
+		return &device{name: arg, life: life, key: key}, err
+	}
 	cert, err := profile.Read(der)
 	if err != nil {
 		return nil, err

@@ -1,13 +1,16 @@
 package device
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"iter"
 	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 )
@@ -24,6 +27,10 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 		history, err := names.Device(ctx, arg)
 		if err != nil {
 			return err
+		}
+		if history.Foreign() {
+			x.foreign = append(x.foreign, history)
+			continue
 		}
 		for _, i := range chooseCertificates(history, x.deviceScope, time.Now()) {
 			x.devices[arg] = append(x.devices[arg], client.Item{Name: arg, DER: cli.CertificateAt(history, i)})
@@ -91,4 +98,34 @@ func (x *changing) changeFor(name string) ledger.StatusChange {
 		change.Scope = x.deviceScope
 	}
 	return change
+}
+
+// changeForeign changes foreign devices, or writes the changes to the offer file.
+func (x *changing) changeForeign(ctx context.Context, names []string) error {
+	if len(x.foreign) != len(names) || len(names) > ledger.MaxOperations {
+		return input.Usage(fmt.Errorf("change foreign devices in a command of their own, at most %d at a time", ledger.MaxOperations))
+	}
+	var changes []client.StatusChange
+	var bodies [][]byte
+	for _, life := range x.foreign {
+		c := client.StatusChange{StatusChange: x.change, Of: life.Certificates[len(life.Certificates)-1].Leaf}
+		c.Target, _ = ledger.ParseHash(life.Keys[0]) // The client has computed it.
+		if c.Scope = x.deviceScope; c.Scope == ledger.ScopeCertificate {
+			c.Leaf = &c.Of
+		}
+		changes, bodies = append(changes, c), append(bodies, ledger.EncodeBody(ledger.OpStatus, c.StatusChange))
+	}
+	if x.s.Offering() {
+		operator, err := cli.OrgID(x.foreign[0].Owner)
+		return cmp.Or(err, x.s.WriteOffer(bodies, ledger.EachAlone, operator))
+	}
+	done, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
+	t := cli.NewTally(x.out, x.json)
+	for i := 0; i < len(done) && err == nil; i++ {
+		err = x.report(ctx, t, cli.JudgementOf(client.Item{Name: names[i]}, x.c.Trust()), ledger.Hash{}, done[i])
+	}
+	if err != nil {
+		return err
+	}
+	return t.End()
 }

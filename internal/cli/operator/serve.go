@@ -23,7 +23,7 @@ even if no node is reachable.`,
 		Example: "  quorate serve --config svc/service.json",
 	}
 	cli.RunDaemon(cmd, service.ReadConfig, serve)
-	cmd.AddCommand(newTemplate(), newInventory())
+	cmd.AddCommand(newTemplate(), newInventory(), newForeignCA(), newDeliveryNote())
 	cmd.AddCommand(newInit(), newIssuer(), newRoot())
 	// Each noun has a file of its own and one line here. See frame.go.
 	cmd.AddCommand(newAdmin(), newSecret())

@@ -214,6 +214,9 @@ func expected(x wire.Expectation) string {
 func explainPublication(w io.Writer, e *client.Explained) {
 	p := e.Publication.Publication
 	fmt.Fprintf(w, "published    log index %d, %s, as %s, by protocol version %d\n", e.Publication.Leaf, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile), p.Rules)
+	if p.Foreign {
+		fmt.Fprintf(w, "foreign      %s\n", cli.VendorAbsent)
+	}
 	names := map[string]string{}
 	for _, g := range grants(e) {
 		if g.Organisation != nil {

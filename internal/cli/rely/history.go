@@ -137,6 +137,9 @@ func printHistory(w io.Writer, l *client.VerifiedHistory) {
 // valid returns an error if certificate i is outside its validity period. An expired certificate still has the status
 // good.
 func valid(l *client.VerifiedHistory, i int) error {
+	if l.Foreign() {
+		return nil
+	}
 	return verify.Validity(cli.CertificateAt(l, i), time.Now())
 }
 

@@ -180,6 +180,9 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 		return err
 	}
 	der, err := q.names.Certificate(ctx, name)
+	if code, _ := reason.CodeOf(err); code == reason.ForeignDevice && !save.any() {
+		return q.foreign(ctx, name)
+	}
 	if err != nil {
 		return err
 	}
@@ -224,6 +227,29 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 		if err := input.WriteNamed(path, proof); err != nil {
 			return err
 		}
+	}
+	return j.Conclude(q.out, q.json, no, false)
+}
+
+// foreign prints the status of a foreign device, which has no certificate.
+func (q *statusQuery) foreign(ctx context.Context, name string) error {
+	life, err := q.names.Device(ctx, name)
+	if err != nil {
+		return err
+	}
+	last, j := life.Certificates[len(life.Certificates)-1], cli.JudgementOf(client.Item{Name: name}, q.c.Trust())
+	e, err := ledger.ParseEntry(life.History.Certificates[len(life.Certificates)-1].Publication.Entry)
+	if err != nil {
+		return err
+	}
+	p := &verify.Published{Leaf: last.Leaf, Size: last.Size, Effects: e.Op.Effects}
+	j.Published, j.Standing = cli.ShowPublished(p), cli.ShowStanding(p, last)
+	j.Published.OwnerName = life.Names[life.Owner]
+	j.Published.Print(cli.TextOut(q.out, q.json))
+	j.Standing.Print(cli.TextOut(q.out, q.json))
+	no := last.Fresh(q.now(), q.maxAge)
+	if code, bad := map[ledger.Status]reason.Code{ledger.Revoked: reason.RevokedCertificate, ledger.Suspended: reason.SuspendedCert}[last.Status]; bad {
+		no = reason.New(code, "since %s", last.Since.Format(time.RFC3339))
 	}
 	return j.Conclude(q.out, q.json, no, false)
 }

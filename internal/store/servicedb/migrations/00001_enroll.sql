@@ -15,6 +15,7 @@ CREATE TABLE enroll_requests (
     names          TEXT NOT NULL,              -- JSON
     device         TEXT NOT NULL,              -- the ledger's device id in hex, or empty
     device_key     TEXT NOT NULL,              -- key id of the device's identity at the time, or empty
+    publication    BYTEA,                      -- for the first contact of a foreign device, the operation that publishes it
     key_id         TEXT NOT NULL DEFAULT '',   -- key id of the key to certify, in hex
     party          TEXT NOT NULL DEFAULT '',   -- the device, account or credential whose limit the request counts towards
     parent         TEXT NOT NULL DEFAULT '',   -- for a renewal, the request of the certificate that authenticated it

@@ -1,0 +1,249 @@
+package foreign
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	fetchTimeout  = 20 * time.Second
+	fetchInterval = time.Hour
+	retryInterval = 5 * time.Minute // after a failure, and while the CRL is stale
+	maxCRLSize    = 32 << 20
+	maxFetches    = 4 // at a time
+)
+
+// A CRL is the state of one URL that the service follows.
+type CRL struct {
+	URL        string    `json:"url"`
+	ThisUpdate time.Time `json:"this_update"` // of the last CRL that was accepted; 1970 if there is none
+	NextUpdate time.Time `json:"next_update,omitzero"`
+	Problem    string    `json:"problem,omitempty"` // why the last fetch failed, or that its CRL was stale
+
+	ca, digest string
+	signer     []byte
+}
+
+func followFew(_ *http.Request, via []*http.Request) error {
+	if len(via) > 3 {
+		return errors.New("too many redirects")
+	}
+	return nil
+}
+
+func (r *Registry) crls(ctx context.Context, where string, args ...any) ([]CRL, error) {
+	list, err := store.Collect(ctx, r.reads, func(c *CRL) []any {
+		return []any{&c.ca, &c.URL, store.Millis(&c.ThisUpdate), store.Millis(&c.NextUpdate), &c.Problem, &c.digest, &c.signer}
+	}, `SELECT ca, url, this_update, next_update, problem, digest, signer FROM foreign_crls WHERE `+where+` ORDER BY fetch_at, url`, args...)
+	for i, c := range list {
+		if c.NextUpdate.Unix() == 0 {
+			list[i].NextUpdate = time.Time{}
+		}
+	}
+	return list, err
+}
+
+// setCRLs makes the URLs that a CA follows agree with its registration, and makes them due.
+func setCRLs(t *store.Tx, v *vendor) error {
+	var where store.Where
+	if where.And(`ca = ?`, v.Name); len(v.CRLs) == 0 {
+		where.And(`signer IS NULL`)
+	}
+	for _, url := range v.CRLs {
+		if where.And(`url <> ?`, url); url != NoCRL {
+			t.Change(`INSERT INTO foreign_crls (ca, url) VALUES ($1, $2) ON CONFLICT DO NOTHING`, v.Name, url)
+		}
+	}
+	t.Change(`DELETE FROM foreign_crls WHERE `+where.String(), where.Args...)
+	t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND hold > 0 AND url NOT IN (SELECT url FROM foreign_crls WHERE ca = $1)`, v.Name)
+	_, err := t.Exec(`UPDATE foreign_crls SET fetch_at = 0 WHERE ca = $1`, v.Name)
+	return err
+}
+
+// discover starts to follow the CRLs that a verified chain names, unless the CA's registration lists its own.
+func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certificate) error {
+	for i, parent := range chain[1:] {
+		at := slices.IndexFunc(chain[i].CRLDistributionPoints, isHTTP)
+		if at < 0 || len(v.CRLs) > 0 {
+			continue
+		}
+		url := chain[i].CRLDistributionPoints[at]
+		var count, known int
+		err := r.reads.QueryRowContext(ctx, `SELECT COUNT(*), COUNT(CASE WHEN url = $2 THEN 1 END) FROM foreign_crls WHERE ca = $1`,
+			v.Name, url).Scan(&count, &known)
+		if err == nil && known == 0 && count >= maxCRLs {
+			err = reason.New(reason.ForeignCRLRefused, "%s has %d CRLs, so the service cannot follow %s too; choose them with --crl", v.Name, count, url)
+		} else if err == nil && known == 0 {
+			_, err = r.cfg.DB.ExecContext(ctx, `INSERT INTO foreign_crls (ca, url, signer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+				v.Name, url, parent.Raw)
+			// A client that disconnects must not make the fetch fail.
+			err = errors.Join(err, r.fetchDue(context.WithoutCancel(ctx), `ca = $2 AND url = $3`, v.Name, url))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Refresh fetches the CRLs that are due. Its error lists every CRL that is unreachable, refused or stale, also if it was
+// not due. Call it every few seconds.
+func (r *Registry) Refresh(ctx context.Context) error {
+	failure := r.fetchDue(ctx, `1 = 1`)
+	failed, err := r.crls(ctx, `problem <> ''`)
+	for _, c := range failed {
+		err = errors.Join(err, fmt.Errorf("%s of %s: %s", c.URL, c.ca, c.Problem))
+	}
+	return errors.Join(failure, err)
+}
+
+// fetchDue fetches the due CRLs that meet a condition. It returns only failures of the database.
+func (r *Registry) fetchDue(ctx context.Context, where string, args ...any) error {
+	due, err := r.crls(ctx, `fetch_at <= $1 AND `+where, append([]any{r.cfg.Now().UnixMilli()}, args...)...)
+	errs, slots := make([]error, len(due)), make(chan struct{}, maxFetches)
+	var wg sync.WaitGroup
+	for i, c := range due {
+		slots <- struct{}{}
+		wg.Go(func() { errs[i] = r.fetch(ctx, c); <-slots })
+	}
+	wg.Wait()
+	return errors.Join(append(errs, err)...)
+}
+
+// fetch fetches one CRL, unless another instance is doing so, and records the outcome.
+func (r *Registry) fetch(ctx context.Context, c CRL) error {
+	const row = ` WHERE ca = $1 AND url = $2`
+	now := r.cfg.Now()
+	claimed, err := store.Changed(r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET fetch_at = $4`+row+` AND fetch_at <= $3`,
+		c.ca, c.URL, now.UnixMilli(), now.Add(retryInterval).UnixMilli()))
+	if !claimed {
+		return err
+	}
+	v, err := r.vendor(ctx, c.ca)
+	if err != nil {
+		return err
+	}
+	signers := v.certificates
+	if signer, err := x509.ParseCertificate(c.signer); err == nil {
+		signers = append(slices.Clip(signers), signer)
+	}
+	raw, problem := r.download(ctx, c.URL)
+	var list *revocationList
+	if problem == nil {
+		list, problem = readCRL(raw, signers, c.ThisUpdate, now)
+	}
+	if problem != nil {
+		_, err := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET problem = $3`+row, c.ca, c.URL, fmt.Sprintf("%.500s", strings.ToValidUTF8(problem.Error(), "?")))
+		return err
+	}
+	digest := fmt.Sprintf("%x", ledger.Sum(raw))
+	if digest != c.digest {
+		if err := r.apply(ctx, c, list); err != nil {
+			return err
+		}
+	}
+	next, stale := now.Add(fetchInterval), ""
+	if end := list.NextUpdate; !end.IsZero() && end.Before(now) {
+		next, stale = now.Add(retryInterval), "the CRL is stale since "+end.Format(time.RFC3339)
+	} else if !end.IsZero() && end.Before(next) {
+		next = slices.MaxFunc([]time.Time{end, now.Add(time.Minute)}, time.Time.Compare)
+	}
+	_, err = r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET this_update = $3, next_update = $4, digest = $5, problem = $6, fetch_at = $7`+
+		row+` AND this_update <= $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli(), max(list.NextUpdate.UnixMilli(), 0), digest, stale, next.UnixMilli())
+	return err
+}
+
+func (r *Registry) download(ctx context.Context, url string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	response, err := r.http.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the server answered with status %d", response.StatusCode)
+	}
+	return io.ReadAll(response.Body)
+}
+
+// A revocationList is a verified CRL.
+type revocationList struct {
+	ThisUpdate, NextUpdate time.Time
+	entries                []revocation
+}
+
+type revocation struct {
+	link string
+	hold int64 // as in foreign_revoked
+}
+
+// readCRL verifies a CRL in DER or PEM (RFC 5280 section 5). It refuses one that is older than the last.
+func readCRL(raw []byte, signers []*x509.Certificate, last, now time.Time) (*revocationList, error) {
+	//lint:ignore SA1019 ParseRevocationList refuses version 1, which "openssl ca" writes unless it has a CRL number.
+	parsed, err := x509.ParseCRL(raw)
+	if err != nil {
+		return nil, reason.New(reason.ForeignCRLRefused, "it is not a CRL: %.200v", err)
+	}
+	tbs := &parsed.TBSCertList
+	i := slices.IndexFunc(signers, func(c *x509.Certificate) bool {
+		//lint:ignore SA1019 It goes with ParseCRL.
+		return (c.KeyUsage == 0 || c.KeyUsage&x509.KeyUsageCRLSign != 0) && c.CheckCRLSignature(parsed) == nil
+	})
+	switch {
+	case i < 0:
+		return nil, reason.New(reason.ForeignCRLRefused, "no certificate of the CA verifies the signature of %.200q", tbs.Issuer.String())
+	case tbs.ThisUpdate.Before(last) || tbs.ThisUpdate.Unix() <= 0 || tbs.ThisUpdate.After(now.Add(time.Hour)):
+		return nil, reason.New(reason.ForeignCRLRefused, "its time %s is in the future or before that of the last CRL", tbs.ThisUpdate.Format(time.RFC3339))
+	}
+	list, issuer := &revocationList{ThisUpdate: tbs.ThisUpdate, NextUpdate: tbs.NextUpdate}, keyID(signers[i])
+	for _, e := range tbs.RevokedCertificates {
+		has := func(oid string, value ...byte) bool {
+			return slices.ContainsFunc(e.Extensions, func(x pkix.Extension) bool { return x.Id.String() == oid && bytes.HasSuffix(x.Value, value) })
+		}
+		const reasonCode, certificateIssuer = "2.5.29.21", "2.5.29.29"
+		switch {
+		case has(certificateIssuer):
+			return nil, reason.New(reason.ForeignCRLRefused, "entry %X has another issuer, and indirect CRLs are not supported", e.SerialNumber)
+		case has(reasonCode, ledger.CertificateHold):
+			list.entries = append(list.entries, revocation{link(issuer, e.SerialNumber), tbs.ThisUpdate.UnixMilli()})
+		case !has(reasonCode, ledger.RemoveFromCRL) && e.SerialNumber.BitLen() <= 512:
+			list.entries = append(list.entries, revocation{link: link(issuer, e.SerialNumber)})
+		}
+	}
+	return list, nil
+}
+
+// apply stores the entries of a CRL, and makes the devices that it lists due for a check. Revocations are never taken back,
+// so an attacker who substitutes another CRL of the same CA cannot restore a revoked device.
+func (r *Registry) apply(ctx context.Context, c CRL, list *revocationList) error {
+	for page := range slices.Chunk(list.entries, PartSize) {
+		_, err := store.ExecEach(ctx, r.cfg.DB, `INSERT INTO foreign_revoked (ca, link, url, hold) VALUES ($1, $2, $3, $4)
+			ON CONFLICT (ca, link) DO UPDATE SET url = $3, hold = $4 WHERE foreign_revoked.hold > 0`, page,
+			func(e revocation) []any { return []any{c.ca, e.link, c.URL, e.hold} })
+		if err != nil {
+			return err
+		}
+	}
+	return store.Transact(ctx, r.cfg.DB, func(t *store.Tx) error {
+		t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND url = $2 AND hold > 0 AND hold < $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli())
+		t.Change(`UPDATE foreign_devices AS d SET check_at = 0 WHERE ca = $1 AND ended = 0 AND `+revoked, c.ca)
+		return nil
+	})
+}

@@ -1,0 +1,28 @@
+package gateway
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+)
+
+func TestForeignDeviceNeedsARuleThatNamesItsOperator(t *testing.T) {
+	now := time.Now()
+	c := &mirror.Certificate{Status: ledger.Good, NotAfter: now, Profile: "iot", Operator: "op-two", Holder: "op-two",
+		Vendor: "op-two/foreign-acme", Foreign: true}
+	for _, test := range []struct {
+		rule     Rule
+		admitted bool
+	}{
+		{Rule{Profiles: []string{"iot"}}, false},
+		{Rule{Vendors: []string{"op-two", "foreign-acme", "op-one/foreign-acme"}}, false},
+		{Rule{Vendors: []string{"op-two/foreign-acme"}}, true},
+		{Rule{Profiles: []string{"iot"}, Holders: []string{"op-two"}}, true},
+	} {
+		if refusal := (Rules{test.rule}).Decide(c, now); (refusal == nil) != test.admitted {
+			t.Errorf("%+v: got %v", test.rule, refusal)
+		}
+	}
+}
