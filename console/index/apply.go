@@ -166,6 +166,9 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 		if rekey {
 			d.keySince = w.at.size
 		}
+		if rekey && effects.Batch != nil {
+			d.batch = string(batchOf(effects))
+		}
 	})
 }
 

@@ -18,7 +18,7 @@ type Device struct {
 	Hash           ledger.Hash
 	Serial         string
 	Vendor, Holder ledger.OrgID
-	Batch          ledger.BatchID // of its first certificate; zero if there is none
+	Batch          ledger.BatchID // of its first certificate or its latest rework; zero if there is none
 	Status         Status
 	Published      time.Time
 	Expires        time.Time

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -146,6 +147,9 @@ func TestRework(t *testing.T) {
 		must(x.Submit(ctx, third, receipts, got.add))
 		got.expect(t, a+" life-changed", b+" life-changed")
 
+		if history, err := c.History(ctx, ledger.Device(review.Owner, ledger.DeviceSerial, a), 0); err != nil || len(history.Life) != 1 {
+			t.Errorf("the history of %s: %+v, %v", a, history, err)
+		}
 		id := second.ID()
 		x.administer(t, ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:]})
 		for _, f := range []*File{first, second} {
@@ -155,6 +159,20 @@ func TestRework(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestReviewOfSoldDevices(t *testing.T) {
+	var r Review
+	sold := client.Device{Holder: ledger.OrgID{1}, Activation: ledger.Good, LastEvent: 7}
+	independent := sold
+	independent.Independent = true
+	got := []reason.Code{r.add("A", &sold, false).Code, r.add("B", &sold, true).Code, r.add("C", &independent, false).Code, r.add("D", &client.Device{}, true).Code}
+	if want := []reason.Code{reason.Accepted, reason.ReworkUnproven, reason.ActivationIndependent, reason.Accepted}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if r.Replaced != 4 || r.Sold != 3 || r.Activated != 3 || r.Approval.Before != 8 {
+		t.Errorf("the review is %+v", r)
 	}
 }
 

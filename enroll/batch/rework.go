@@ -125,6 +125,9 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 	if d.Activation == ledger.Good || d.Activation == ledger.Suspended {
 		r.Activated, res.Detail = r.Activated+1, res.Detail+"; its activation ends"
 	}
+	if d.Independent {
+		res.Code, res.Detail = reason.ActivationIndependent, "organisation "+d.Holder.String()+" activated it"
+	}
 	return res
 }
 

@@ -97,6 +97,13 @@ func TestReworkSparesADeviceThatChangedBeforeTheApproval(t *testing.T) {
 	x.answered(reason.LifeChanged, encodeStep(rekey), batchLine)
 }
 
+func TestReworkSparesAnIndependentActivation(t *testing.T) {
+	x := startIndependent(t)
+	approval, rekey := x.reworkOf(x.keyRecord("ACME-1"), x.reflashed("new"))
+	x.accepted(approve(approval), acme)
+	x.answered(reason.ActivationIndependent, encodeStep(rekey), batchLine+" "+acme)
+}
+
 func TestReworkByACAIsUnproven(t *testing.T) {
 	x := startRivals(t)
 	issuer := x.cas["acme-cells"]
