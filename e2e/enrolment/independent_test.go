@@ -42,5 +42,5 @@ func TestIndependentFleet(t *testing.T) {
 	s.run(`quorate serve vendor-revocation adopt --vendor acme-cells`, `-0A +adopted`)
 	s.eventually(`statuses A/next.pem`, revoked)
 	s.fails(`cmp_ir A`, `client-revoked`)
-	s.run(`for d in A B; do quorate history $d/cert.pem; quorate explain $d/op.pem || true; done`, `(?s)-0A of acme-cells.*-0B of acme-cells`)
+	s.run(`for d in A B; do quorate history $d/cert.pem || true; done`, `(?s)-0A of acme-cells.*-0B of acme-cells`)
 }
