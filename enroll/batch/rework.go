@@ -35,13 +35,19 @@ func (f *File) Contents() (root ledger.Hash, paths [][]ledger.Hash, err error) {
 	return root, paths, nil
 }
 
+// registration returns the record of the slice's CA, which says what identifies a device. It is zero if there is none.
+func (s *slice) registration(ctx context.Context, c *client.Client) (ca ledger.CARecord, err error) {
+	if id := s.caID(); id != nil {
+		_, err = ledger.RecordsOf(ctx, c).Into(ledger.RecordCA, id[:], &ca)
+	}
+	return ca, err
+}
+
 // replaced returns, for each item of a slice, the owner's device that has the item's serial and another key, or nil.
 func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.OrgID) ([]*client.Device, error) {
-	var ca ledger.CARecord
-	if id := s.caID(); id != nil {
-		if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordCA, id[:], &ca); err != nil {
-			return nil, err
-		}
+	ca, err := s.registration(ctx, c)
+	if err != nil {
+		return nil, err
 	}
 	ids := make([]ledger.Hash, len(s.Items))
 	for i, it := range s.Items {

@@ -182,11 +182,17 @@ func (u *upload) trySlice(ctx context.Context, p place) ([]checked, error) {
 	if err != nil {
 		return nil, err
 	}
+	ca, err := part.registration(ctx, u.Client)
+	if err != nil {
+		return nil, err
+	}
 	out := make([]checked, len(all))
 	for i, o := range outcomes {
 		if out[i].Result = all[i]; o.Code == reason.Accepted || overQuota(o.Code) {
 			if out[i].cert, err = profile.Read(o.DER); err != nil {
 				out[i].Result = failure(o.Name, err)
+			} else if serial, err := ca.Identifier.Serial(out[i].cert, ca.Key); err == nil {
+				out[i].cert = out[i].cert.WithSerial(serial)
 			}
 		}
 	}

@@ -26,6 +26,8 @@ type Explainer struct {
 	once     sync.Once
 	ca, line *client.EndorserRegistration // nil if the publisher has none, or no node answered
 
+	registration ledger.CARecord // of the publisher's CA; zero if ca is nil
+
 	usageOnce           sync.Once
 	lineUsage, orgUsage *ledger.Usage // nil if no node answered
 }
@@ -52,6 +54,13 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		return ""
 	}
 	x.load(ctx)
+	if id := x.registration.Identifier; id.Source != ledger.FromNames && p.Profile != uint64(profile.NF) {
+		serial, err := id.Serial(cert, x.registration.Key)
+		if no, ok := err.(*reason.Error); ok && no.Code == code {
+			return no.Detail
+		}
+		cert = cert.WithSerial(serial)
+	}
 	for _, v := range []*client.EndorserRegistration{x.ca, x.line} {
 		if v == nil {
 			continue
@@ -75,6 +84,7 @@ func (x *Explainer) load(ctx context.Context) {
 		p := x.publisher
 		if p.CA != nil {
 			x.ca, _ = p.Client.VouchingCA(ctx, *p.CA)
+			_, _ = ledger.RecordsOf(ctx, p.Client).Into(ledger.RecordCA, p.CA[:], &x.registration)
 		}
 		if p.Signer != nil {
 			x.line, _ = p.Client.Vouching(ctx, p.Signer.KeyID())
@@ -120,6 +130,9 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 	case reason.SerialNotOwned, reason.DeviceHasAnotherKey, reason.DeviceRetired, reason.InstanceOfAnother, reason.InstanceHasAnotherName:
 		if id, ok := cert.Instance(); ok {
 			return "instance id " + id.String()
+		}
+		if code == reason.DeviceHasAnotherKey && cert.Issued() && x.registration.Identifier.Source == ledger.FromNames {
+			return fmt.Sprintf("device serial %q; if devices share it, see quorate ca register --device-id", cert.DeviceSerial)
 		}
 		return fmt.Sprintf("device serial %q", cert.DeviceSerial)
 	case reason.CertIDTaken:
