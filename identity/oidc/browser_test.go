@@ -163,6 +163,14 @@ func TestPagesInChromium(t *testing.T) {
 	c.click("#use-passkey")
 	has(t, shop.claims(finish()), "sub", sub, "acr", ACRPasskey, "name", "Alice", "phone_number", nil)
 
+	t.Log("a passkey also counts for a consent that was given elsewhere")
+	bank := one.register(Registration{RedirectURIs: shop.RedirectURIs})
+	bank.signIn(alice, aliceNumber, "openid")
+	open(bank.authorizeURL("openid") + "&" + form("prompt", "none", "claims", demandPasskey).Encode())
+	has(t, bank.claims(bank.redeem(c.read("#result", "innerText"))), "acr", ACRPasskey)
+	consent := must(one.cfg.Persons.Consents(c.ctx, alice.did, bank.ID))[0].Consent
+	expect(t, one.cfg.Persons.WithdrawConsent(c.ctx, alice.did, consent.ID), reason.Accepted)
+
 	t.Log("withdrawing consent and removing the passkey")
 	open(one.cfg.Issuer + accountPath)
 	c.look("zh-4-account", "#account", "撤回授权")

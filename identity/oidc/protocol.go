@@ -128,7 +128,11 @@ func (pr *protocol) grantOptions() []provider.Option {
 		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(), provider.WithRefreshTokenFunc(nextRefreshToken)),
 		provider.WithClientCredentialsGrant(),
 		provider.WithGrantHandler(pr.handleGrant),
-		provider.WithErrorHandler(func(ctx context.Context, err error) { exchangeOf(ctx).err = err }),
+		provider.WithErrorHandler(func(ctx context.Context, err error) {
+			if x := exchangeOf(ctx); x.err == nil { // The library can fail again while it reports the first error.
+				x.err = err
+			}
+		}),
 	}
 }
 

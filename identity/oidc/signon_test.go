@@ -149,7 +149,7 @@ func TestLogout(t *testing.T) {
 		t.Log("an expired ID token is enough")
 		var claims object
 		expect(t, must(jwt.ParseSigned(tokens.text("id_token"), []jose.SignatureAlgorithm{jose.RS256})).UnsafeClaimsWithoutVerification(&claims), reason.Accepted)
-		claims["exp"] = 1
+		claims["exp"], claims["auth_time"] = 1, int64(claims["auth_time"].(float64))
 		expired := must(jwt.Signed(must(jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: o.keys.Load().signer(jose.RS256)}, nil))).
 			Claims(map[string]any(claims)).Serialize())
 		v.silently("id_token_hint", expired)
