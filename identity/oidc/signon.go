@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/audittrail"
@@ -87,9 +88,10 @@ func (p *Provider) enter(w http.ResponseWriter, r *http.Request, s *session, num
 	return p.begin(w, r, s, r.FormValue("ui_locales"))
 }
 
-// reusableBrowser returns the browser's session, or nil if it has expired or the request rules it out.
+// reusableBrowser returns the browser's session, or nil if it has expired or the request rules it out. A proof
+// and a verified number both tell the app that the person has the key now.
 func (p *Provider) reusableBrowser(r *http.Request, s *session) (*session, error) {
-	if s.Ask.Fresh || s.Ask.Unverified || slices.Contains(s.Ask.Scopes, phone.ProofClaim) {
+	if s.Ask.Fresh || s.Ask.Unverified || slices.Contains(s.Ask.Scopes, phone.ProofClaim) || camara.VerifiesNumber(s.Ask.Scopes) {
 		return nil, nil
 	}
 	b, err := p.browser(r)

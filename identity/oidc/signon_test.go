@@ -11,6 +11,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -80,9 +81,11 @@ func TestRecentLoginCounts(t *testing.T) {
 		v.approve("name")
 		has(t, v.claims(v.silently("scope", "openid profile phone")), "name", nil, "birthdate", "1990-01-02")
 
-		t.Log("login_proof always needs a signature")
-		v.login("scope", "openid login_proof")
-		v.needsApproval("scope", "openid login_proof")
+		t.Log("a proof and a verified number always need a signature")
+		for _, scope := range []string{"openid login_proof", "openid " + camara.ScopeVerify} {
+			v.login("scope", scope)
+			v.needsApproval("scope", scope)
+		}
 	})
 }
 

@@ -85,7 +85,8 @@ func (s *shop) start(w http.ResponseWriter, r *http.Request) {
 	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
 	http.SetCookie(w, &http.Cookie{Name: attemptCookie, Value: state + ":" + nonce + ":" + verifier, Path: CallbackPath,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode})
-	http.Redirect(w, r, s.oauth.AuthCodeURL(state, coreos.Nonce(nonce), oauth2.S256ChallengeOption(verifier)), http.StatusSeeOther)
+	fresh := oauth2.SetAuthURLParam("prompt", "login") // One browser plays several customers.
+	http.Redirect(w, r, s.oauth.AuthCodeURL(state, coreos.Nonce(nonce), oauth2.S256ChallengeOption(verifier), fresh), http.StatusSeeOther)
 }
 
 // finish shows what the app has learned. A real app would start its own session instead.
