@@ -44,7 +44,7 @@ func newBenchBatch() *cobra.Command {
   make    against generating a P-256 key and signing a certificate with crypto/x509, on all cores
   submit  from the file to verified receipts on disk, against the load of "quorate-bench publish", which fetches no
           receipts. That load runs before and after the batch.
-  station "quorate batch station" signs CSRs from 16 clients, stores them durably and uploads them meanwhile, against
+  station "quorate batch station" signs CSRs from 16 clients, stores them durably and closes batches, offline, against
           the target of 1,000 requests a second
   foreign the first CMP enrolments of foreign devices, against those of published devices
 
@@ -149,6 +149,9 @@ func (b *batchBench) run() (*batchFigures, error) {
 	if err := errors.Join(err, server.StopAll(b.running)); err != nil {
 		return nil, err
 	}
+	if err := b.station(r); err != nil {
+		return nil, err
+	}
 	b.logf("restarting")
 	restart, err := b.step("restart", b.path("consortium"))
 	if err != nil {
@@ -156,7 +159,7 @@ func (b *batchBench) run() (*batchFigures, error) {
 	}
 	r.RestartSeconds, r.NodeRestartedMiB = restart.Seconds, restart.MiB/float64(b.members)
 	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count), diskBytes(b.path("lot.receipts"))/int64(b.count)
-	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial+min(b.count, benchCertificates)))
+	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial))
 	return r, nil
 }
 
@@ -231,10 +234,7 @@ func (b *batchBench) upload(r *batchFigures) error {
 	after, err := b.publishRate(min(b.count, benchCertificates))
 	r.SubmitPerSecond, r.SubmitPeakMiB, r.PublishPerSecond = float64(b.count)/submitted.Seconds, submitted.MiB, (before+after)/2
 	r.SubmitRatio = r.SubmitPerSecond / r.PublishPerSecond
-	if err != nil {
-		return err
-	}
-	return b.station(r, urls)
+	return err
 }
 
 // publishRate runs the load of "publish" with n certificates, and returns their number per second.

@@ -22,7 +22,6 @@ import (
 	"github.com/quorate-pki/quorate/enroll/station"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/org"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/keystore"
@@ -33,15 +32,16 @@ const (
 	stationTarget  = 1000 // requests per second
 )
 
-// station sends CSRs to a station in a process of its own, which meanwhile uploads to the members.
-func (b *batchBench) station(r *batchFigures, nodes []string) error {
+// station sends CSRs to a station in a process of its own. The station is offline, because the members would otherwise
+// take most of this machine's processors to validate its uploads.
+func (b *batchBench) station(r *batchFigures) error {
 	address, err := freeport.Find(1)
 	if err != nil {
 		return err
 	}
-	cfg := &station.Config{Listen: address[0], State: b.path("station"), Nodes: nodes, Policy: b.path("consortium", bootstrap.PolicyName),
-		Organisation: "acme-cells", LineKey: b.path("consortium", "orgs", "acme-cells", "line.key"), CA: b.path("ca.pem"), CAKey: b.path("ca.key"),
-		SerialPrefix: "ACME-", DNSSuffix: "acme-cells.example"}
+	cfg := &station.Config{Listen: address[0], State: b.path("station"), Nodes: []string{"http://127.0.0.1:1"},
+		Policy: b.path("consortium", bootstrap.PolicyName), Organisation: "acme-cells", LineKey: b.path("consortium", "orgs", "acme-cells", "line.key"),
+		CA: b.path("ca.pem"), CAKey: b.path("ca.key"), SerialPrefix: "ACME-", DNSSuffix: "acme-cells.example"}
 	clients, err := station.OpenClients(cfg)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (b *batchBench) station(r *batchFigures, nodes []string) error {
 	client, addErr := clients.Add(b.ctx, "bench", station.RoleLine)
 	bodies, csrErr := stationRequests(min(b.count, benchCertificates))
 	self, selfErr := os.Executable()
-	if err := errors.Join(addErr, csrErr, selfErr, clients.Close(), b.registerCA(cfg), input.WritePrivateJSON(b.path("station.json"), cfg)); err != nil {
+	if err := errors.Join(addErr, csrErr, selfErr, clients.Close(), b.createCA(cfg), input.WritePrivateJSON(b.path("station.json"), cfg)); err != nil {
 		return err
 	}
 	web, url := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: stationClients}}, "http://"+cfg.Listen
@@ -82,8 +82,8 @@ func (b *batchBench) station(r *batchFigures, nodes []string) error {
 	return err
 }
 
-// registerCA creates the CA that a station's configuration names, and registers it.
-func (b *batchBench) registerCA(cfg *station.Config) error {
+// createCA creates the CA that a station's configuration names.
+func (b *batchBench) createCA(cfg *station.Config) error {
 	key, err := keystore.Create(cfg.CAKey, profile.P256)
 	if err != nil {
 		return err
@@ -91,16 +91,7 @@ func (b *batchBench) registerCA(cfg *station.Config) error {
 	t := &x509.Certificate{Subject: pkix.Name{CommonName: "Acme line CA"}, NotBefore: b.begun.Add(-time.Hour), NotAfter: b.begun.AddDate(10, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
-	if err = cmp.Or(err, ca.WriteCertificate(cfg.CA, der)); err != nil {
-		return err
-	}
-	admins := b.path("consortium", "orgs", "acme-cells", "admin-")
-	if code, output := cli.Execute(b.ctx, cli.NewRoot(org.Group()), "ca", "register", "--node", cfg.Nodes[0], "--policy", cfg.Policy,
-		"--namespace", cfg.SerialPrefix, "--namespace", cfg.DNSSuffix, "--key", cfg.CAKey,
-		"--signer", admins+"1.key", "--signer", admins+"2.key", cfg.CA); code != 0 {
-		return fmt.Errorf("registering a CA: %s", output)
-	}
-	return nil
+	return cmp.Or(err, ca.WriteCertificate(cfg.CA, der))
 }
 
 // stationRequests returns the JSON bodies of n requests, each with a CSR for a new P-256 key.
