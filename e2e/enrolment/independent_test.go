@@ -21,9 +21,13 @@ func TestIndependentFleet(t *testing.T) {
 			mkdir $d; subject=/CN=Plug; [ $d != C ] || subject=/
 			openssl req -new $EC -keyout $d/key.pem -subj $subject |
 				openssl x509 -req -CA ca.pem -CAkey ca.key -days 20 -set_serial 0x0$d -extfile $d.ext -out $d/cert.pem
-			quorate submit --ca ca.pem --profile iot --signer q/orgs/acme-cells/line.key $d/cert.pem
 			openssl req -new $EC -keyout $d/new.key -subj /CN=anything -outform DER -out $d/csr.der
 		done
+		LINE="--signer q/orgs/acme-cells/line.key"
+		quorate batch add --org acme-cells --ca ca.pem --profile iot $LINE --out lot.batch ?/cert.pem
+		quorate batch submit $LINE --dry-run lot.batch
+		quorate submit --ca ca.pem --profile iot $LINE A/cert.pem
+		quorate batch submit $LINE lot.batch
 		quorate device transfer --to op-one $VENDOR $OPERATOR A/cert.pem B/cert.pem
 		quorate device claim --independent --device-key B/key.pem $OPERATOR B/cert.pem
 		cmp_ir A; cmp_ir B
