@@ -42,6 +42,7 @@ type exchange struct {
 
 // read parses a request. If it returns nil, it has answered the request. The connection may be nil.
 func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection) *exchange {
+	growStack(0)
 	x := &exchange{gate: g, incoming: h}
 	var err error
 	if x.body, err = readBody(h.Body, h.ContentLength, slicing.MaxBody); err != nil {
@@ -55,6 +56,16 @@ func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection) *exch
 		return nil
 	}
 	return x
+}
+
+// growStack grows the stack of a request's new goroutine in one step, while it has few frames to copy. Otherwise it
+// grows several times deep in the parser and the database, which profiles show as a large cost.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [12 << 10]byte
+	frame[i] = 1
+	return frame[len(frame)-1-i]
 }
 
 // readBody reads at most limit+1 bytes. The length is the announced one, or -1.
