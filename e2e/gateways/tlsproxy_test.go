@@ -48,7 +48,7 @@ func didOf(device string) string {
 
 // TestMosquitto connects two devices over TCP and two over WebSockets, and revokes one of each.
 func TestMosquitto(t *testing.T) {
-	t.Parallel()
+	testtier.Soak(t)
 	s := newSite(t, "mosquitto")
 	s.up("--members", "1")
 	s.run(`install_files; deliver A B C D; enrol A B C D`)
