@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	relayBuffer = 4 << 10 // bytes for each direction; an idle connection keeps them
+	idleBuffer, busyBuffer = 512, 16 << 10 // bytes for each direction of a connection
 	// halfClosedTimeout is how long a connection may be idle once one side has finished sending.
 	halfClosedTimeout = time.Minute
 )
@@ -91,8 +91,8 @@ func relay(a, b duplex, fail func(error)) {
 		_, _ = a.SetDeadline(deadline), b.SetDeadline(deadline) // They fail only on a closed connection.
 	}
 	pass := func(from, to duplex) {
-		buffer := make([]byte, relayBuffer)
-		for {
+		idle := make([]byte, idleBuffer)
+		for buffer := idle; ; {
 			n, err := from.Read(buffer)
 			if n == 0 && err != nil && err != io.EOF { // After the last bytes, the next read fails again.
 				fail(err)
@@ -101,6 +101,11 @@ func relay(a, b duplex, fail func(error)) {
 			// After a failed write, the other direction may still have an answer to deliver.
 			if _, writeErr := to.Write(buffer[:n]); writeErr != nil || err == io.EOF {
 				break
+			}
+			if n < idleBuffer {
+				buffer = idle
+			} else if len(buffer) == idleBuffer {
+				buffer = make([]byte, busyBuffer)
 			}
 			if halfClosed.Load() {
 				extend()

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"runtime/debug"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
@@ -34,6 +37,14 @@ type tlsProxy struct {
 	ca         *backendCA // nil unless cfg.BackendTLS is set
 	handshakes connections
 	open       connections // grouped by device
+}
+
+// TuneMemory makes the process collect garbage sooner if it has a TLS proxy, unless the environment sets GOGC. Most of its
+// memory then belongs to idle connections, and Go's default would double that. Call it if the gateway has its own process.
+func (c *Config) TuneMemory() {
+	if len(c.TLSProxies) > 0 && os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(40)
+	}
 }
 
 // listenTLSProxies opens the listeners of the TLS proxies.
@@ -65,7 +76,7 @@ func (p *tlsProxy) serve(_ *daemon.Port, raw net.Conn) {
 	// Closing the TLS connection instead would wait for a peer that does not read.
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
 	c, message := &connection{end: end}, "refused a connection"
-	peer, err := p.handshake(ctx, c, raw)
+	peer, err := onOwnStack(func() (*tls.Conn, error) { return p.handshake(ctx, c, raw) })
 	if err == nil {
 		message, err = "closed a connection", p.forward(ctx, c, peer)
 	}
@@ -79,6 +90,14 @@ func (p *tlsProxy) serve(_ *daemon.Port, raw net.Conn) {
 	} else if !isDisconnection(cause) {
 		p.g.Log.Info(message, append(attrs, "error", cause)...)
 	}
+}
+
+// onOwnStack calls f in another goroutine. A TLS handshake needs a large stack, which an idle connection should not keep.
+func onOwnStack[T any](f func() (T, error)) (v T, err error) {
+	var done sync.WaitGroup
+	done.Go(func() { v, err = f() })
+	done.Wait()
+	return v, err
 }
 
 // handshake authenticates the peer, and fills in the connection's certificate.
@@ -145,7 +164,7 @@ func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) e
 	if _, refusal := p.g.decide(c.hash); refusal != nil {
 		return refusal
 	}
-	backend, err := p.dial(ctx, c.certificate, peer)
+	backend, err := onOwnStack(func() (duplex, error) { return p.dial(ctx, c.certificate, peer) })
 	if err != nil {
 		return reason.New(reason.BackendUnreachable, "%v", err)
 	}

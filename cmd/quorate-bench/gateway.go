@@ -98,6 +98,7 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 	defer bare.Close()
 	go http.Serve(bare, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cfg.TuneMemory()
 	g, err := gateway.Start(cfg, daemon.Options{Log: log})
 	if err != nil {
 		return err

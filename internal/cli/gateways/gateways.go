@@ -31,6 +31,7 @@ and uses the stored view until that is older than max_age. It logs each refusal 
 }
 
 func runGateway(cmd *cobra.Command, cfg *gateway.Config) error {
+	cfg.TuneMemory()
 	g, err := gateway.Start(cfg, daemon.Options{Log: cfg.Logger(cmd.ErrOrStderr())})
 	if err != nil {
 		return err
