@@ -26,7 +26,7 @@ type replay struct {
 	answers   chan string // the line with the answer to the next request
 }
 
-// TestOpen5GS replays testdata/open5gs.txt, which explains its format.
+// TestOpen5GS replays testdata/open5gs.txt, which explains its format. It provokes TOO_MANY_RESOURCES and ANSWER_WITHHELD.
 func TestOpen5GS(t *testing.T) {
 	net, ctx := devnettest.Start(t, 1), t.Context()
 	visited, home, err := roaming.Pair(ctx, net.Dir, net.Client)
