@@ -4,6 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"database/sql"
 	"encoding/base64"
 	"encoding/json"
 	"io"
@@ -29,6 +34,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/reason"
@@ -105,13 +111,27 @@ func (w *world) operatorOn(name, database string) *operator {
 	db, ledger := must(servicedb.Open(ctx, database)), w.ledger.Operator(name)
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { o.current.Load().ServeHTTP(w, r) }))
 	w.t.Cleanup(func() { o.server.Close(); db.Close() })
-	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: secretstest.Open(w.t, db),
+	vault := secretstest.Open(w.t, db)
+	addFirstKeys(ctx, db, vault, w.now())
+	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: vault,
 		Ledger:  ledger,
 		Persons: must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})), Directory: w,
 		Sites: w.internet, AcceptUncheckedApps: w.internet == nil, Outbound: outbound.Loopback(), Now: w.now}))
 	o.current.Store(o.Provider)
 	expect(w.t, o.Maintain(ctx), reason.Accepted)
 	return o
+}
+
+// sharedRSAKey signs the first ID tokens of every operator. Generating one for each would take much of the tests' time.
+var sharedRSAKey = sync.OnceValue(func() *rsa.PrivateKey { return must(rsa.GenerateKey(rand.Reader, 2048)) })
+
+// addFirstKeys stores an operator's first generation of token keys. The key for messages between operators is its own.
+func addFirstKeys(ctx context.Context, db *sql.DB, vault *secrets.Store, now time.Time) {
+	keys := must(json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{
+		{Key: sharedRSAKey(), Algorithm: "RS256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()},
+		{Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), Algorithm: "ES256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()}}}))
+	must(db.ExecContext(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES (1, $1, $2)`,
+		now.UnixMilli(), must(vault.Encrypt(ctx, db, "oidc_keys.jwks", int64(1), keys))))
 }
 
 // restart replaces the instance that answers by one that shares only the database.

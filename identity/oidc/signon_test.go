@@ -308,10 +308,10 @@ func TestCIBAIsNotPhishingResistant(t *testing.T) {
 }
 
 func TestOneAppCannotFillTheTable(t *testing.T) {
+	testtier.Soak(t)
 	for name, open := range map[string]func(*testing.T) *operator{
 		"SQLite": func(t *testing.T) *operator { return newWorld(t).operator("op-one") },
 		"PostgreSQL": func(t *testing.T) *operator {
-			testtier.Soak(t)
 			return newWorld(t).operatorOn("op-one", storetest.Postgres(t))
 		},
 	} {
