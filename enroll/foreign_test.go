@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
@@ -94,7 +95,7 @@ func testForeignDevices(f *fixture) {
 	f.stop()
 	f.cfg.Outbound = outbound.Loopback()
 	f.start()
-	for _, test := range []func(*fixture){testForeignChains, testDeliveryNotes, testVendorCRL, testVendorJoinsLater} {
+	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testVendorCRL, testVendorJoinsLater} {
 		test(f)
 	}
 }
@@ -125,6 +126,24 @@ func testForeignChains(f *fixture) {
 	check(f.t, err)
 	f.next(issued.Certificate)
 	f.refuseForeign(reason.DeviceHasAnotherKey, "OUT-1", f.certify(root, "OUT-1"))
+}
+
+// testEmptySubject enrols a certificate as a TPM has it: without a subject, and with a critical directory name.
+func testEmptySubject(f *fixture) {
+	name, err := asn1.Marshal(pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: []int{2, 23, 133, 2, 1}, Value: "id:49465800"}}}.ToRDNSequence())
+	check(f.t, err)
+	names, err := asn1.Marshal([]asn1.RawValue{{Class: asn1.ClassContextSpecific, Tag: 4, IsCompound: true, Bytes: name}})
+	check(f.t, err)
+	root := f.certify(nil, "TPM CA")
+	check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-tpm", Certificates: [][]byte{root.Raw}, AdmitAll: true, Identifier: "key"}))
+	with := func(extensions ...pkix.Extension) *outsider {
+		return f.certify(root, "", func(c *x509.Certificate) {
+			c.ExtraExtensions = append(extensions, pkix.Extension{Id: []int{2, 5, 29, 17}, Critical: true, Value: names})
+		})
+	}
+	f.enrolForeign(with())
+	f.enrolForeign(with())
+	f.refuseForeign(reason.ForeignChainRefused, "1.2.3.4", with(pkix.Extension{Id: []int{1, 2, 3, 4}, Critical: true, Value: asn1.NullBytes}))
 }
 
 func testDeliveryNotes(f *fixture) {
