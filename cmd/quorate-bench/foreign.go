@@ -5,7 +5,6 @@ import "github.com/quorate-pki/quorate/internal/devnet/operators"
 // firstContact measures the first CMP enrolments of foreign devices and of published ones, in turns.
 func (b *batchBench) firstContact(r *batchFigures) error {
 	e := &enrollBench{serviceBench{bench: b.bench, concurrency: min(b.count, 64), perTurn: min(b.count, 640), turns: 3}}
-	defer func() { b.serial = e.serial }()
 	s, err := e.startService()
 	if err != nil {
 		return err
@@ -23,6 +22,7 @@ func (b *batchBench) firstContact(r *batchFigures) error {
 	for _, d := range bought {
 		devices <- device{d.Certificate, d.Key}
 	}
+	b.serial += 4 * len(bought) // The disk then also has two identities and two operator certificates for each pair.
 	var ordinary, first issuance
 	err = e.measure([]workload{{"CMP", s.process, s.enrolments(published), &ordinary}, {"first contact", s.process, s.enrolments(devices), &first}})
 	r.CMPPerSecond, r.FirstContactPerSecond, r.FirstContactRatio = ordinary.PerSecond, first.PerSecond, first.PerSecond/ordinary.PerSecond
