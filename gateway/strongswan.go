@@ -262,3 +262,9 @@ func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
 	})
 	return refusal, err
 }
+
+// lastChange returns the log index of the newest entry that changed a certificate or its device.
+func (g *Gateway) lastChange() (index uint64) {
+	_ = g.view.Read(func(s *mirror.State) error { index = s.LastChange; return nil }) // It fails only after Stop.
+	return index
+}

@@ -25,7 +25,7 @@ const (
 	// maxHandshakes limits the handshakes in progress. A further one ends the oldest, so that silent connections cannot
 	// use up the listener's limit.
 	maxHandshakes = 4096
-	// recheckInterval is how soon open connections follow what no log entry announces: expiry, new rules and a stale view.
+	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
 	recheckInterval = 500 * time.Millisecond
 )
 
@@ -173,33 +173,61 @@ func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) e
 	return io.EOF
 }
 
-// watch ends the open connections that the gateway no longer admits. It checks them all, because a log entry can concern
-// a certificate without naming it.
+// watch ends the open connections that the gateway no longer admits. After a log entry it checks only the devices that
+// the entry names, so that the time does not grow with the lookups for all others.
 func (p *tlsProxy) watch(ctx context.Context) {
-	ticker := time.NewTicker(recheckInterval)
-	defer ticker.Stop()
-	for due, checked := true, uint64(0); ; {
-		changed := p.g.view.Changed()
-		if last := p.g.lastChange(); due || last != checked {
-			due, checked = false, last
-			for _, c := range p.open.all() {
-				if _, refusal := p.g.decide(c.hash); refusal != nil {
-					c.end(refusal)
-				}
+	var sweeps sync.WaitGroup
+	defer sweeps.Wait()
+	sweeps.Go(func() {
+		for ticks := time.Tick(recheckInterval); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticks:
+				p.recheck(nil)
 			}
 		}
+	})
+	for from := uint64(0); ; {
+		changed := p.g.view.Changed()
+		_ = p.g.view.Read(func(s *mirror.State) error { // It fails only after Stop.
+			if s.LastChange >= from {
+				p.recheck(changedDIDs(s, from))
+			}
+			from = s.Size
+			return nil
+		})
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-ticker.C:
-			due = true
 		}
 	}
 }
 
-// lastChange returns the log index of the newest entry that changed a certificate or its device.
-func (g *Gateway) lastChange() (index uint64) {
-	_ = g.view.Read(func(s *mirror.State) error { index = s.LastChange; return nil }) // It fails only after Stop.
-	return index
+// recheck decides again on the open connections of the given DIDs, or on all if the map is nil.
+func (p *tlsProxy) recheck(dids map[string]bool) {
+	for _, c := range p.open.all() {
+		if dids == nil || dids[c.certificate.DID] {
+			if _, refusal := p.g.decide(c.hash); refusal != nil {
+				c.end(refusal)
+			}
+		}
+	}
+}
+
+// changedDIDs returns the DIDs of the certificates that changed at or after a log index. It returns nil if there may be
+// so many that checking every connection is cheaper.
+func changedDIDs(s *mirror.State, from uint64) map[string]bool {
+	if s.LastBulkRevocation() >= from {
+		return nil
+	}
+	dids, count := map[string]bool{}, 0
+	for c, err := range s.Changes(from) {
+		if count++; err != nil || count > 1000 {
+			return nil
+		}
+		dids[c.DID] = true
+	}
+	return dids
 }
