@@ -66,15 +66,13 @@ func Check(policy tlog.NoteVerifier, p *Proof, want Expected, now time.Time) (*L
 	if err := p.Opening.Verify(p.DID, p.Key, entry.Commitment); err != nil {
 		return nil, err
 	}
-	l := &Login{Pin: Pin{DID: p.DID, Keys: []string{p.Key.ID()}}, Operator: entry.Operator,
-		CoolingOff: now.Unix() < p.Opening.CoolingOffUntil}
-	if want.Pin != nil {
-		if l.Pin, err = want.Pin.advance(p); err != nil {
-			return nil, err
-		}
-		l.KeyChanged = !slices.Contains(want.Pin.Keys, p.Key.ID())
+	old := cmp.Or(want.Pin, &Pin{DID: p.DID, Keys: []string{p.Key.ID()}})
+	pin, err := old.advance(p, entry.Version)
+	if err != nil {
+		return nil, err
 	}
-	return l, nil
+	return &Login{Pin: pin, Operator: entry.Operator, KeyChanged: !slices.Contains(old.Keys, p.Key.ID()),
+		CoolingOff: now.Unix() < p.Opening.CoolingOffUntil}, nil
 }
 
 func (p *Proof) entry(policy tlog.NoteVerifier, now time.Time, maxAge time.Duration) (*PersonEntry, error) {

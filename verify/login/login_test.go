@@ -118,7 +118,7 @@ func TestPin(t *testing.T) {
 		"for another person": {did, keyB, []Endorsement{*must(Endorse(a, did+"0", 1, keyB))}, reason.KeyChangeUnsigned},
 		"as another person":  {did + "0", keyA, nil, reason.NotThePinnedPerson},
 	} {
-		pin, err := Pin{did, []string{keyA.ID()}}.advance(&Proof{DID: c.did, SignedApproval: SignedApproval{Key: c.key}, Endorsements: c.chain})
+		pin, err := Pin{did, []string{keyA.ID()}, 1}.advance(&Proof{DID: c.did, SignedApproval: SignedApproval{Key: c.key}, Endorsements: c.chain}, 3)
 		if codeOf(err) != c.want || err == nil && !slices.Contains(pin.Keys, c.key.ID()) {
 			t.Errorf("%s: got %v, %v", name, pin, err)
 		}
@@ -135,7 +135,7 @@ func FuzzProof(f *testing.F) {
 			return
 		}
 		PersonID(p.DID)
-		Pin{DID: p.DID}.advance(p)
+		Pin{DID: p.DID}.advance(p, 3)
 		if p.Verify(time.Unix(0, 0)) == nil && p.Opening.Verify(p.DID, p.Key, make([]byte, 32)) == nil {
 			t.Error("accepted a forged proof")
 		}
@@ -160,14 +160,32 @@ func TestPinDropsRemovedKeys(t *testing.T) {
 	p := &Proof{DID: did, SignedApproval: SignedApproval{Key: keyB}, Endorsements: byA(keyB),
 		OtherKeys: []OtherKey{{Key: keyA}, {Key: keyC, Endorsements: byA(keyC)}, {Key: planted}}}
 	p.Opening.Others = [][]byte{new(Opening).Digest(did, keyC), new(Opening).Digest(did, planted)}
-	pin := must(Pin{did, []string{keyA.ID()}}.advance(p))
+	pin := must(Pin{did, []string{keyA.ID()}, 1}.advance(p, 3))
 	if !slices.Equal(pin.Keys, []string{keyB.ID(), keyC.ID()}) {
 		t.Errorf("the pin has %v, want B and C", pin.Keys)
 	}
 	for _, key := range []Key{keyA, planted} {
-		_, err := pin.advance(&Proof{DID: did, SignedApproval: SignedApproval{Key: key}, Endorsements: byA(key)})
+		_, err := pin.advance(&Proof{DID: did, SignedApproval: SignedApproval{Key: key}, Endorsements: byA(key)}, 4)
 		if codeOf(err) != reason.KeyChangeUnsigned {
 			t.Errorf("the removed key still counts: %v", err)
 		}
 	}
+}
+
+// TestPinRefusesOldEndorsements plays an operator that has obtained B, which the person endorsed and later removed.
+func TestPinRefusesOldEndorsements(t *testing.T) {
+	a, keyA := newCard()
+	b, keyB := newCard()
+	_, keyC := newCard()
+	with := func(key Key, chain ...Endorsement) *Proof {
+		return &Proof{DID: did, SignedApproval: SignedApproval{Key: key}, Endorsements: chain}
+	}
+	old := *must(Endorse(a, did, 1, keyB))
+	pin := must(Pin{did, []string{keyA.ID(), keyB.ID()}, 2}.advance(with(keyA), 3))
+	for _, p := range []*Proof{with(keyB, old), with(keyC, old, *must(Endorse(b, did, 3, keyC)))} {
+		if _, err := pin.advance(p, 4); codeOf(err) != reason.KeyChangeUnsigned {
+			t.Errorf("the removed key still counts: %v", err)
+		}
+	}
+	must(pin.advance(with(keyB, *must(Endorse(a, did, 3, keyB))), 4))
 }

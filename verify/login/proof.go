@@ -56,18 +56,21 @@ func ParseProof(data []byte) (*Proof, error) {
 type Pin struct {
 	DID  string   `json:"did"`
 	Keys []string `json:"keys"` // the ids of the person's current keys that the app has accepted
+	// Version is that of the person's record at the last login. Older endorsements have had their effect on Keys, and
+	// count no more. The operator could otherwise replay the endorsement of a key that the person has removed.
+	Version uint64 `json:"version"`
 }
 
 // advance returns the pin after a login: those of the person's current keys that the old pin accepts. It fails unless
-// the proof's key is one of them. The caller has verified p.Opening.
-func (pin Pin) advance(p *Proof) (Pin, error) {
+// the proof's key is one of them. The caller has verified p.Opening against this version of the person's record.
+func (pin Pin) advance(p *Proof, version uint64) (Pin, error) {
 	if pin.DID != p.DID {
 		return Pin{}, reason.New(reason.NotThePinnedPerson, "")
 	}
 	if !pin.accepts(p.Key, p.Endorsements) {
 		return Pin{}, reason.New(reason.KeyChangeUnsigned, "no pinned key has endorsed key %.16s", p.Key.ID())
 	}
-	next := Pin{DID: pin.DID, Keys: []string{p.Key.ID()}}
+	next := Pin{DID: pin.DID, Keys: []string{p.Key.ID()}, Version: max(pin.Version, version)}
 	for _, other := range p.OtherKeys[:min(len(p.OtherKeys), MaxKeys-1)] {
 		digest := (&Opening{Salt: other.Salt, CoolingOffUntil: other.CoolingOffUntil}).Digest(p.DID, other.Key)
 		current := slices.ContainsFunc(p.Opening.Others, func(d []byte) bool { return bytes.Equal(d, digest) })
@@ -82,7 +85,8 @@ func (pin Pin) advance(p *Proof) (Pin, error) {
 // accepts reports whether a key is pinned, or whether its endorsements lead to it from a pinned key.
 func (pin Pin) accepts(key Key, chain []Endorsement) bool {
 	for _, e := range slices.Backward(chain[max(0, len(chain)-MaxEndorsements):]) {
-		if slices.Contains(pin.Keys, key.ID()) || e.By.Verify(EndorsementMessage(pin.DID, e.Version, key), e.Signature) != nil {
+		if slices.Contains(pin.Keys, key.ID()) || e.Version < pin.Version ||
+			e.By.Verify(EndorsementMessage(pin.DID, e.Version, key), e.Signature) != nil {
 			break
 		}
 		key = e.By
