@@ -30,7 +30,7 @@ const (
 	Native  = "native"  // runs on a phone or a desktop (RFC 8252)
 )
 
-// An App is the public registration of an OAuth client. Only its name can change.
+// An App is the public registration of an OAuth client. Only its name and its number of rotations can change.
 type App struct {
 	ID       string `json:"id"`       // the client id: 1 to 64 letters, digits, - and _
 	Name     string `json:"name"`     // one line of at most 100 bytes
@@ -38,12 +38,21 @@ type App struct {
 	Kind     string `json:"kind"`     // Server, Browser or Native
 	Sector   string `json:"sector"`   // the host from which subject identifiers derive (OpenID Connect Core, section 8.1)
 	Operator string `json:"operator"` // the operator that registered it; Register ignores this field
+	// Rotations counts the replacements of the app's credentials, so that its operator notices outdated ones in a restored
+	// database. Register ignores this field.
+	Rotations int64 `json:"rotations"`
 }
 
 // Register registers an app for the calling operator, or changes its name.
 func Register(ctx context.Context, l registry.Ledger, app App) error {
 	return registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: "register", Work: work,
 		Arguments: map[string]any{"id": app.ID, "name": app.Name, "origin": app.Origin, "kind": app.Kind, "sector": app.Sector}}))
+}
+
+// Rotate raises App.Rotations for one of the calling operator's apps.
+func Rotate(ctx context.Context, l registry.Ledger, id string, rotations int64) error {
+	return registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: "rotate", Work: work,
+		Arguments: map[string]any{"id": id, "rotations": rotations}}))
 }
 
 // Remove removes one of the calling operator's apps.

@@ -45,17 +45,28 @@ def register(id, name, origin, kind, sector):
         require(old["operator"] == by, OTHER_OPERATOR, "another operator has registered this id")
         require(not old["removed"], UNKNOWN_APP, "the app was removed, and its id cannot be used again")
         require([old["origin"], old["kind"], old["sector"]] == [origin, kind, sector], BAD_APP, "only an app's name can change")
-    state.put("app/" + id, {"id": id, "name": name, "origin": origin, "kind": kind, "sector": sector, "operator": by, "removed": False})
+    state.put("app/" + id, {"id": id, "name": name, "origin": origin, "kind": kind, "sector": sector, "operator": by, "removed": False,
+                            "rotations": old["rotations"] if old else 0})
 
 command(register, id = str, name = str, origin = str, kind = str, sector = str)
 
-def remove(id):
-    """Removes an app. Its id stays reserved, because people's consents depend on it."""
+def own(id):
     by = operator()
     app = require(state.get("app/" + id), UNKNOWN_APP, "there is no such app")
     require(app["operator"] == by, OTHER_OPERATOR, "another operator has registered this app")
-    app["removed"] = True
-    state.put("app/" + id, app)
+    return app
+
+def rotate(id, rotations):
+    """Records how often an app's credentials have been replaced. The number never falls."""
+    app = own(id)
+    require(rotations < 1000000000, BAD_APP, "the number is too large")
+    state.put("app/" + id, dict(app, rotations = max(rotations, app["rotations"])))
+
+command(rotate, id = str, rotations = int)
+
+def remove(id):
+    """Removes an app. Its id stays reserved, because people's consents depend on it."""
+    state.put("app/" + id, dict(own(id), removed = True))
 
 command(remove, id = str)
 
@@ -74,7 +85,11 @@ def test_only_the_registering_operator_changes_an_app(t):
     t.call("register", one, shop)
     t.equal([app["operator"] for app in t.query("apps")], ["op-one"])
     t.refused(OTHER_OPERATOR, "register", two, shop)
+    t.refused(OTHER_OPERATOR, "rotate", two, id = "shop", rotations = 1)
+    t.call("rotate", one, id = "shop", rotations = 2)
+    t.call("rotate", one, id = "shop", rotations = 1)
     t.call("register", one, dict(shop, name = "New name"))
+    t.equal(t.get("app/shop")["rotations"], 2)
     for changed in [dict(shop, origin = "https://bank.example"), dict(shop, sector = "bank.example"), dict(shop, kind = "native")]:
         t.refused(BAD_APP, "register", one, changed)
     t.refused(OTHER_OPERATOR, "remove", two, id = "shop")

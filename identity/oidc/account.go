@@ -33,9 +33,6 @@ func (p *Provider) mountAccount(mux *http.ServeMux) {
 	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
 }
 
-// accountCookie names the operator, because browsers share cookies between the ports of one host.
-func (p *Provider) accountCookie() string { return "quorate-account-" + p.cfg.Ledger.Operator() }
-
 // openAccount turns an approved session into a visit.
 func (p *Provider) openAccount(w http.ResponseWriter, r *http.Request, s *session) error {
 	var token string
@@ -44,14 +41,14 @@ func (p *Provider) openAccount(w http.ResponseWriter, r *http.Request, s *sessio
 	if err := p.sessions.save(r.Context(), s); err != nil {
 		return err
 	}
-	p.setCookie(w, p.accountCookie(), token, accountPath, accountLifetime)
+	p.setCookie(w, p.siteCookie(accountCookie), token, "/", accountLifetime)
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil
 }
 
 // account returns the browser's visit, or reason.LoginEnded.
 func (p *Provider) account(r *http.Request) (*account, error) {
-	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.accountCookie()))
+	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.siteCookie(accountCookie)))
 	if is(err, reason.LoginNotPending) || err == nil && p.sessions.expired(s) {
 		err = reason.New(reason.LoginEnded, "")
 	}
@@ -200,7 +197,7 @@ func (p *Provider) removeKey(w http.ResponseWriter, r *http.Request, a *account)
 }
 
 func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {
-	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.accountCookie()))
+	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.siteCookie(accountCookie)))
 	if err == nil {
 		err = p.sessions.delete(r.Context(), s)
 	}

@@ -41,7 +41,7 @@ type Registration struct {
 	CIBA                   bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
 	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
 	SIMSwap bool `json:"sim_swap,omitempty"`
-	// Exempt lets the operator's own subscribers sign in without a proof by the app's site, as an intranet app needs.
+	// Exempt lets the operator's own subscribers sign in although the app's site serves no file, as an intranet app needs.
 	Exempt bool `json:"exempt,omitempty"`
 	// JWKS has the app's public keys for private_key_jwt. A server app without keys gets a client secret.
 	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
@@ -65,6 +65,7 @@ type clientRecord struct {
 	Registration
 	SecretHash []byte              `json:"secret_hash,omitempty"`
 	Retired    []retiredCredential `json:"retired,omitempty"`
+	Rotations  int64               `json:"rotations,omitempty"` // see apps.App
 
 	stored string // the column from which the record was decoded
 }
@@ -177,7 +178,9 @@ func (p *Provider) registered(ctx context.Context, id string) (*clientRecord, er
 	if err := json.Unmarshal([]byte(record.stored), record); err != nil {
 		return nil, fmt.Errorf("decoding app %s: %w", id, err)
 	}
-	record.Name = app.Name
+	if record.Name = app.Name; record.Rotations < app.Rotations { // A restore has brought back credentials that were replaced.
+		record.SecretHash, record.JWKS, record.Retired, record.Rotations = nil, nil, nil, app.Rotations
+	}
 	return record, nil
 }
 

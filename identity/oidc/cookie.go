@@ -5,6 +5,7 @@ package oidc
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -21,18 +22,26 @@ const (
 	cookieSize = 3800 // Browsers keep 4096 bytes, so a login with a long state parameter needs several cookies.
 	// cookieLifetime is longer than any login, so that a person who comes back late learns that the login has ended.
 	cookieLifetime = time.Hour
+	// bindingLifetime is long, because only one of several logins that begin at once without the cookie can finish.
+	bindingLifetime = 30 * 24 * time.Hour
 )
 
 func loginCookie(part int) string { return fmt.Sprint(browserCookie, part) }
 
-// bind sends a session to the browser. The cookie has a MAC that covers the session's id.
-func (p *Provider) bind(w http.ResponseWriter, s *session) error {
+// bind sends a session to the browser. The cookie's MAC covers the session's id and the browser's binding cookie. Without
+// the latter, another host of the domain could plant its own login in a person's browser, and collect the result.
+func (p *Provider) bind(w http.ResponseWriter, r *http.Request, s *session) error {
+	binding := cookie(r, p.siteCookie(bindingCookie))
+	if binding == "" {
+		binding = rand.Text()
+	}
+	p.setCookie(w, p.siteCookie(bindingCookie), binding, "/", bindingLifetime)
 	data, err := json.Marshal(session{Flow: s.Flow, State: s.State, Deadline: s.Deadline, Ask: s.Ask})
 	if err != nil {
 		return err
 	}
 	content := base64.RawURLEncoding.EncodeToString(append(append(data, '\n'), s.Ask.State...))
-	value := content + "." + keyedHash(p.keys.Load().cookie, s.id+content)
+	value := content + "." + keyedHash(p.keys.Load().cookie, s.id+content+"."+binding)
 	for part, chunk := range slices.Collect(slices.Chunk([]byte(value), cookieSize)) {
 		p.setCookie(w, loginCookie(part), string(chunk), signInPath(s.id), cookieLifetime)
 	}
@@ -46,7 +55,7 @@ func (p *Provider) bound(r *http.Request, id string) *session {
 		value += cookie(r, loginCookie(part))
 	}
 	content, mac, _ := strings.Cut(value, ".")
-	if !matches(digest(keyedHash(p.keys.Load().cookie, id+content)), mac) {
+	if !matches(digest(keyedHash(p.keys.Load().cookie, id+content+"."+cookie(r, p.siteCookie(bindingCookie)))), mac) {
 		return nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(content)

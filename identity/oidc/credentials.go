@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -69,6 +70,12 @@ func (p *Provider) RotateApp(ctx context.Context, rotation Rotation) (*Client, e
 	if err != nil {
 		return nil, err
 	}
+	// The ledger comes second and may fail, because a leaked secret must end even while the nodes are down.
+	brief, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := apps.Rotate(brief, p.cfg.Ledger, rotation.ID, record.Rotations); err != nil {
+		p.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it", "app", rotation.ID, "error", err)
+	}
 	return p.describeClient(ctx, rotation.ID, record, secret)
 }
 
@@ -79,7 +86,7 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 		r.Retired[i].Until = now.Add(min(old.Until.Sub(now), overlap))
 	}
 	r.Retired = slices.DeleteFunc(r.Retired, func(c retiredCredential) bool { return !now.Before(c.Until) })
-	r.JWKS = rotation.JWKS
+	r.JWKS, r.Rotations = rotation.JWKS, r.Rotations+1
 	switch {
 	case r.public():
 		return "", reason.New(reason.BadApp, "a %s app has no secret and no keys", r.Kind)

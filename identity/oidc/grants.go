@@ -64,10 +64,10 @@ func (*protocol) SaveClient(context.Context, *goidc.Client) error { return error
 // DeleteClient implements goidc.DCRManager.
 func (*protocol) DeleteClient(context.Context, string) error { return errors.ErrUnsupported }
 
-// useAssertion accepts the id of a client assertion once.
+// useAssertion accepts the id of a client assertion once for each app.
 func (pr *protocol) useAssertion(ctx context.Context, jti string) error {
 	fresh, err := pr.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
-		digest(jti), pr.cfg.Now().Add(2*assertionLifetime).UnixMilli())
+		digest(exchangeOf(ctx).appID+" "+jti), pr.cfg.Now().Add(2*assertionLifetime).UnixMilli())
 	if err == nil && !fresh {
 		return errors.New("the assertion has been used before")
 	}
@@ -122,6 +122,9 @@ func (pr *protocol) grant(ctx context.Context, s *session) *goidc.Grant {
 // redeemable returns the grant for a token request. It fetches the release first, so that a temporary failure does not
 // use up the code.
 func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, error) {
+	if s.Ask.ClientID != exchangeOf(ctx).appID { // The library would end the login.
+		return nil, goidc.ErrNotFound
+	}
 	if s.State != stateRedeemed {
 		if err := pr.prepareTokens(ctx, s, true); err != nil {
 			return nil, err

@@ -108,11 +108,14 @@ func (p *Provider) UpdateApp(ctx context.Context, u Update) (*Client, error) {
 		if err != nil {
 			return err
 		}
-		if !c.Exempt && !c.Proof.Proved {
+		if !c.Proof.Proved {
 			return reason.New(reason.AppUnproved, "first add an entry with the new name: %s", c.Proof.Problem)
 		}
 		return apps.Register(ctx, p.cfg.Ledger, *p.listing(u.ID, r))
 	})
+	if err == nil && u.Exempt != nil && !*u.Exempt {
+		err = p.sites.Forget(ctx, u.ID)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -159,13 +162,8 @@ func (p *Provider) changeClient(ctx context.Context, id string, change func(*cli
 }
 
 // checkClient is describeClient after a new check of the app's site.
-func (p *Provider) checkClient(ctx context.Context, id string, r *clientRecord, secret string) (_ *Client, err error) {
-	if r.Exempt {
-		err = p.sites.Forget(ctx, id)
-	} else {
-		_, err = p.sites.Check(ctx, p.listing(id, r))
-	}
-	if err != nil {
+func (p *Provider) checkClient(ctx context.Context, id string, r *clientRecord, secret string) (*Client, error) {
+	if _, err := p.sites.Check(ctx, p.listing(id, r)); err != nil {
 		return nil, err
 	}
 	return p.describeClient(ctx, id, r, secret)

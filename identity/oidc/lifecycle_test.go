@@ -60,7 +60,14 @@ func TestRotationKeepsUsers(t *testing.T) {
 	works(false, first)
 	works(true, second, keyA, keyB)
 
-	shop.Secret = must(rotate(0)).Secret
+	backup := must(o.registered(t.Context(), shop.ID)).stored
+	works(true, must(rotate(0)).Secret)
+	works(false, second, keyA, keyB)
+
+	t.Log("a restored database does not bring them back")
+	must(o.cfg.DB.Exec(`UPDATE oidc_clients SET data = $1`, backup))
+	works(false, second, keyA, keyB, "", "guess")
+	shop.Secret = must(rotate(3600)).Secret
 	works(false, second, keyA, keyB)
 	sub := shop.claims(tokens)["sub"]
 	has(t, shop.claims(shop.refresh(tokens)), "sub", sub)

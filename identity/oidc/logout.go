@@ -44,8 +44,8 @@ func (p *Provider) readLogout(r *http.Request) (page pages.Logout, h *hint, err 
 	}
 	app, err := p.client(r.Context(), page.ClientID)
 	switch {
-	case is(err, reason.UnknownApp):
-		return bad("id_token_hint or client_id must name a registered app")
+	case is(err, reason.UnknownApp, reason.AppUnproved):
+		return bad("id_token_hint or client_id must name a registered and proved app")
 	case err == nil && page.RedirectURI != "" && !redirectsTo(app.Kind, app.PostLogoutRedirectURIs, page.RedirectURI):
 		return bad("post_logout_redirect_uri is not registered for the app")
 	}
@@ -93,7 +93,7 @@ func (p *Provider) logout(w http.ResponseWriter, r *http.Request) error {
 // signOutBrowser ends a browser's session, which may be nil, and its visit to the account page. A visitor's session at
 // home ends too. The error reason.HomeUnavailable means that only this last step has failed.
 func (p *Provider) signOutBrowser(w http.ResponseWriter, r *http.Request, b *session) error {
-	p.setCookie(w, p.accountCookie(), "", accountPath, -time.Second)
+	p.setCookie(w, p.siteCookie(accountCookie), "", "/", -time.Second)
 	if b == nil {
 		return nil
 	}

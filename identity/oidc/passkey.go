@@ -233,7 +233,7 @@ func (p *Provider) finishRegistration(w http.ResponseWriter, r *http.Request, a 
 	if a.key.Kind == login.Passkey {
 		method = methodPasskey
 	}
-	if err := p.bind(w, s); err != nil {
+	if err := p.bind(w, r, s); err != nil {
 		return err
 	}
 	if err := p.askPerson(r.Context(), s, method, a.person.Phone, nil); err != nil {

@@ -104,7 +104,7 @@ func (p *Provider) setCookie(w http.ResponseWriter, name, value, path string, li
 
 // begin gives a new session to the browser and sends it to its page. The locales are as in the parameter ui_locales.
 func (p *Provider) begin(w http.ResponseWriter, r *http.Request, s *session, locales string) error {
-	if err := p.bind(w, s); err != nil {
+	if err := p.bind(w, r, s); err != nil {
 		return err
 	}
 	location := signInPath(s.id)
@@ -248,7 +248,7 @@ func (p *Provider) cancel(w http.ResponseWriter, r *http.Request, s *session) (e
 	switch {
 	case s.version == 0:
 		s.State = stateDenied
-		err = p.bind(w, s)
+		err = p.bind(w, r, s)
 	case s.State != stateDenied:
 		err = p.deny(r.Context(), s)
 	}

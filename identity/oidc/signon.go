@@ -27,6 +27,8 @@ import (
 const (
 	sessionCookie = "session" // the secret of the browser's session; it ends when the browser closes
 	marksCookie   = "apps"    // a mark for each of the last maxMarks consents that were approved in this browser
+	bindingCookie = "browser" // a random value that ties logins to this browser; see Provider.bind
+	accountCookie = "account" // the secret of a visit to the account page
 )
 
 const maxMarks = 60
@@ -67,7 +69,7 @@ func (p *Provider) enter(w http.ResponseWriter, r *http.Request, s *session, num
 		return err
 	case b != nil && b.Remote != nil && s.Flow == flowCode: // Only the home operator knows whether the login still counts.
 		if home, err := p.other(b.Remote.Operator); err == nil {
-			return cmp.Or(p.bind(w, s), p.referTo(w, r, s, home, true))
+			return cmp.Or(p.bind(w, r, s), p.referTo(w, r, s, home, true))
 		}
 	case b != nil && b.Local != nil:
 		err := p.reuse(r, s, b, number)

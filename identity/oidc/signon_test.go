@@ -340,3 +340,27 @@ func TestOneAppCannotFillTheTable(t *testing.T) {
 		})
 	}
 }
+
+// TestPlantedLogin plays another host of the issuer's domain, which can set every cookie without the prefix __Host-.
+func TestPlantedLogin(t *testing.T) {
+	o, _, shop := setup(t)
+	attacker := newTab().open(shop.authorizeURL("openid"))
+	address := must(url.Parse(attacker.url))
+	for _, victim := range []*tab{newTab(), newTab().open(shop.authorizeURL("openid"))} {
+		for _, c := range attacker.Jar.Cookies(address) {
+			if c.Name != o.siteCookie(bindingCookie) {
+				victim.Jar.SetCookies(address, []*http.Cookie{{Name: c.Name, Value: c.Value, Path: address.Path}})
+			}
+		}
+		victim.open(attacker.url).shows(t, http.StatusForbidden, reason.WrongBrowser.String())
+	}
+	attacker.open(shop.authorizeURL("openid")).open(address.String()).shows(t, http.StatusOK, `id="phone"`)
+}
+
+func TestAnotherAppCannotEndALogin(t *testing.T) {
+	o, alice, shop := setup(t)
+	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
+	tokens, other := v.login(), o.register(Registration{})
+	has(t, other.redeem(v.response().Get("code")), "error", "invalid_grant")
+	v.claims(v.refresh(tokens))
+}

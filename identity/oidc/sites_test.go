@@ -123,13 +123,22 @@ func TestExemptionIsForOwnSubscribers(t *testing.T) {
 	wiki := one.register(r)
 	tokens := wiki.signIn(alice, aliceNumber, "openid")
 	wiki.claims(tokens)
-	if n := web.requests.Load(); n != 0 {
-		t.Errorf("an exempt app caused %d requests", n)
-	}
+	w.skip(2 * time.Minute)
 	newTab().open(one.referTo(two, wiki.ID)).shows(t, http.StatusForbidden, "app-unproved")
 
 	must(one.UpdateApp(t.Context(), Update{ID: wiki.ID, Exempt: new(false)}))
 	has(t, wiki.userinfo(tokens), "sub", nil)
+
+	t.Log("an exempt app gets neither the sector nor the origin of a site that lists its apps, even during an outage")
+	bank := one.proved(web, at("bank.example.com"))
+	for _, fake := range []Registration{{Origin: wiki.Origin, Sector: bank.Sector}, {Origin: bank.Origin, Sector: wiki.Sector}} {
+		web.publish(bank.Publish...)
+		fake.Exempt, fake.RedirectURIs = true, []string{}
+		a := one.register(fake)
+		has(t, a.ask(aliceNumber, "openid"), "auth_req_id", nil)
+		web.responses.Clear()
+		one.expectProof(a, false, "the status is 404")
+	}
 }
 
 // TestWithdrawnApp begins logins by every method, and then lets the site withdraw the app.

@@ -36,9 +36,10 @@ type Config struct {
 	DB     *sql.DB // from servicedb.Open
 	Ledger registry.Ledger
 	Web    *http.Client // from outbound.New
-	// Exempt reports whether the operator has exempted one of its own apps from the proof.
+	// Exempt reports whether one of the operator's own apps counts as proved while its files cannot be read. A served file
+	// still decides, so that an exempt app cannot take the origin or the sector of a site that lists its apps.
 	Exempt func(ctx context.Context, id string) (bool, error)
-	// Development makes a file that cannot be read count as a proof.
+	// Development exempts the apps of all operators.
 	Development bool
 	Now         func() time.Time
 }
@@ -73,7 +74,7 @@ func NewChecker(cfg Config) *Checker {
 	return &Checker{cfg: cfg, spent: map[string]int{}}
 }
 
-// Require returns reason.AppUnproved unless an app is proved or exempt. It reads the app's files if there is no recent
+// Require returns reason.AppUnproved unless an app is proved. It reads the app's files if there is no recent
 // result. Concurrent calls share that work, which is why it has a timeout of its own and takes no context.
 func (c *Checker) Require(app *apps.App) error {
 	if a, ok := c.accepted.Load(app.ID); ok && a.(acceptance).name == app.Name && c.cfg.Now().Before(a.(acceptance).until) {
@@ -92,9 +93,6 @@ func (c *Checker) Require(app *apps.App) error {
 }
 
 func (c *Checker) decide(ctx context.Context, app *apps.App) error {
-	if exempt, err := c.exempt(ctx, app); exempt || err != nil {
-		return err
-	}
 	s, err := c.Status(ctx, app)
 	// An operator must not delay a withdrawal by registering more apps than Maintain can check.
 	if age := c.cfg.Now().Sub(s.CheckedAt); err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
@@ -110,8 +108,8 @@ func (c *Checker) decide(ctx context.Context, app *apps.App) error {
 }
 
 func (c *Checker) exempt(ctx context.Context, app *apps.App) (bool, error) {
-	if app.Operator != c.cfg.Ledger.Operator() {
-		return false, nil
+	if c.cfg.Development || app.Operator != c.cfg.Ledger.Operator() {
+		return c.cfg.Development, nil
 	}
 	return c.cfg.Exempt(ctx, app.ID)
 }
@@ -142,13 +140,24 @@ func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err erro
 
 // Check reads an app's files now, and stores and returns the result.
 func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
+	exempt, err := c.exempt(ctx, app)
+	if err != nil {
+		return Status{}, err
+	}
+	if exempt { // An outage of the site must not undo its refusal.
+		refused, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT id FROM app_proofs WHERE id = $1 AND valid_until = 0`, app.ID), new(string))
+		if err != nil {
+			return Status{}, err
+		}
+		exempt = !refused
+	}
 	now := c.cfg.Now()
 	problem, withdrawn := inspect(ctx, c.cfg.Web, app)
 	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval) // NULL keeps the earlier proof, and 0 ends it.
-	if problem == "" || c.cfg.Development && !withdrawn {
+	if problem == "" || exempt && !withdrawn {
 		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
 	}
-	_, err := c.cfg.DB.ExecContext(ctx, `INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
+	_, err = c.cfg.DB.ExecContext(ctx, `INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
 		VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (id, name) DO UPDATE
 		SET valid_until = coalesce(excluded.valid_until, app_proofs.valid_until), checked_at = excluded.checked_at,
 		due_at = excluded.due_at, problem = excluded.problem WHERE app_proofs.checked_at <= excluded.checked_at`,
@@ -182,14 +191,8 @@ func (c *Checker) renew(ctx context.Context, id, name string) error {
 		return err
 	}
 	if !removed && app.Name == name {
-		exempt, err := c.exempt(ctx, app)
-		if err != nil {
+		if s, err := c.Check(ctx, app); err != nil || s.Proved || app.Operator == c.cfg.Ledger.Operator() {
 			return err
-		}
-		if !exempt {
-			if s, err := c.Check(ctx, app); err != nil || s.Proved || app.Operator == c.cfg.Ledger.Operator() {
-				return err
-			}
 		}
 	}
 	c.accepted.Delete(id)
@@ -197,7 +200,7 @@ func (c *Checker) renew(ctx context.Context, id, name string) error {
 	return err
 }
 
-// Forget deletes the results for an app that was removed or exempted.
+// Forget deletes the results for an app that was removed or has lost its exemption.
 func (c *Checker) Forget(ctx context.Context, id string) error {
 	c.accepted.Delete(id)
 	_, err := c.cfg.DB.ExecContext(ctx, `DELETE FROM app_proofs WHERE id = $1`, id)

@@ -30,7 +30,7 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
 	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
-	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in without a proof by the app's site")
+	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in although the app's site serves no list of apps")
 	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "", "the signature algorithm of ID tokens: RS256, the default, or ES256")
 }
 
@@ -137,7 +137,7 @@ id is never used again. A new app with the same sector finds the same users, who
 
 func proofOf(app oidc.Client) string {
 	switch {
-	case app.Exempt:
+	case app.Exempt && app.Proof.Proved:
 		return "exempt, for your own subscribers only"
 	case app.Proof.Proved:
 		return "accepted until " + app.Proof.Until.Format(time.RFC3339)
@@ -168,7 +168,7 @@ func showApp(w io.Writer, app oidc.Client) error {
 	}
 	line("proof", proofOf(app))
 	line("problem", app.Proof.Problem)
-	if app.Proof.Problem == "" {
+	if app.Proof.Problem == "" || app.Exempt && app.Proof.Proved {
 		return nil
 	}
 	for _, p := range app.Publish {
