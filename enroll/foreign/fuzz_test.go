@@ -24,6 +24,23 @@ func TestReadNote(t *testing.T) {
 	}
 }
 
+func TestReadNoteAsToolsWriteIt(t *testing.T) {
+	key := strings.Repeat("aB", 32)
+	for text, want := range map[string][]string{
+		"\ufeff\"Serial Number\";\"Model, size\"\r\n\"A,1\";\"x\ny\"\r\nA-2;1,5\r\n;\r\n": {"A,1", "A-2"},
+		"sep=;\nserial;model\nA-1;x\n":   {"A-1"},
+		"# lot 17, pallet 2\nA#1;x\n":    {"A#1"},
+		"A-1,x;y\rA-2,x\r":               {"A-1", "A-2"},
+		"\xff\xfeA\x00\t\x00x\x00\n\x00": {"A"},
+		"00:1A:2B\n":                     {"00:1A:2B"},
+		key + "  -\n" + key + " *dev.der\n" + strings.Repeat("aB:", 31) + "aB\n": {key, key, key},
+	} {
+		if got, err := ReadNote(strings.NewReader(text), "lot.csv"); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
 func FuzzReadNote(f *testing.F) {
 	f.Add("serial\nA-1,x\n")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -9,8 +9,12 @@ import (
 	"io"
 	"math/big"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -42,12 +46,29 @@ type Part struct {
 	Revoke  bool     `json:"revoke,omitempty"` // allows the replacement to drop enrolled devices
 }
 
-// ReadNote reads the entries of a delivery note: the first field of each line of a CSV file. It skips empty lines, lines
-// that start with #, and a first line that is a column name such as "serial".
+var (
+	// noteSeparator finds the first separator that is not in a comment or between quotes.
+	noteSeparator = regexp.MustCompile(`\A(?m:^#.*\n|"[^"]*"|[^",;\t])*([,;\t])`)
+	noteHeading   = regexp.MustCompile(`(?i)^(sep=|(serial|key)([ _-]?(number|no\.?|hash))?)$`)
+	// noteKey matches a SHA-256 as sha256sum and OpenSSL print it: before a file name, or with colons.
+	noteKey = regexp.MustCompile(`^((?:[[:xdigit:]]{2}:?){32})(?: [ *].*)?$`)
+)
+
+// ReadNote reads the entries of a delivery note: the first field of each line of a CSV file, in UTF-8 or UTF-16. The
+// separator is a comma, a semicolon or a tab, whichever comes first. It skips empty lines, lines that start with #, and
+// a heading such as "serial".
 func ReadNote(r io.Reader, file string) (entries []string, err error) {
-	lines := csv.NewReader(r)
+	data, err := io.ReadAll(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))
+	if err != nil {
+		return nil, refused("%s: %v", file, err)
+	}
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data))
+	lines := csv.NewReader(strings.NewReader(text))
 	lines.Comment, lines.FieldsPerRecord = '#', -1
-	for first := true; ; first = false {
+	if m := noteSeparator.FindStringSubmatch(text); m != nil {
+		lines.Comma = rune(m[1][0])
+	}
+	for {
 		fields, err := lines.Read()
 		if err == io.EOF && len(entries) > 0 {
 			return entries, nil
@@ -56,9 +77,12 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 		} else if err != nil {
 			return nil, refused("%s: %v", file, err)
 		}
-		entry := strings.TrimSpace(strings.TrimPrefix(fields[0], "\ufeff")) // Spreadsheets write a byte order mark.
-		if name := strings.ToLower(entry); entry == "" || first && (name == "serial" || name == "key") {
+		entry := strings.TrimSpace(fields[0])
+		if entry == "" || entries == nil && noteHeading.MatchString(entry) {
 			continue
+		}
+		if m := noteKey.FindStringSubmatch(entry); m != nil {
+			entry = strings.ReplaceAll(m[1], ":", "")
 		}
 		if line, _ := lines.FieldPos(0); !profile.ValidIssuedSerial(entry) {
 			return nil, refused("%s:%d: %.80q is neither a serial nor a key hash", file, line, entry)
@@ -67,13 +91,13 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 	}
 }
 
-// normalise returns the spelling in which an entry is stored. Tools print serial numbers with and without colons and
-// leading zeros.
+// normalise returns the spelling in which an entry is stored. Tools print serial numbers with and without colons, spaces
+// and leading zeros.
 func (v *vendor) normalise(entry string) string {
 	if key, err := ledger.ParseHash(entry); err == nil {
 		return fmt.Sprintf("%x", key)
 	}
-	n, ok := new(big.Int).SetString(strings.TrimPrefix(strings.ReplaceAll(entry, ":", ""), "0x"), 16)
+	n, ok := new(big.Int).SetString(strings.TrimPrefix(strings.NewReplacer(":", "", " ", "").Replace(entry), "0x"), 16)
 	if ok && v.identifier.Source == ledger.FromSerialNumber {
 		return n.Text(16)
 	}
