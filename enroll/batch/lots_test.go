@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"fmt"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -89,12 +90,17 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 
 // issuedBatch returns a function that writes a batch with new keys and CA-issued certificates, one slice for each serial.
 func (x *factory) issuedBatch(t *testing.T) func(serials ...string) *File {
+	return x.identifiedBatch(t, ledger.Identifier{})
+}
+
+// identifiedBatch is like issuedBatch for a CA with an identifier. Such a batch has one slice.
+func (x *factory) identifiedBatch(t *testing.T, id ledger.Identifier) func(serials ...string) *File {
 	key := newKey()
 	root := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA"}, NotBefore: time.Now().Add(-time.Hour),
 		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	root = must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))))
 	line, signer := x.registration(t), signedBy(key).LineKey
-	x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Alg: signer.Alg(),
+	x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Identifier: id, Alg: signer.Alg(),
 		Possession: must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw)))})
 	return func(serials ...string) *File {
 		var file bytes.Buffer
@@ -103,10 +109,46 @@ func (x *factory) issuedBatch(t *testing.T) func(serials ...string) *File {
 			der := must(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: pkix.Name{SerialNumber: serial}, NotBefore: root.NotBefore,
 				NotAfter: root.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"a.acme-cells.example"}}, root, newKey().Public(), key))
 			check(t, w.AddAttested(Item{Serial: serial, DER: der}, 1, root.Raw))
-			check(t, w.flush(w.open[0]))
+			if id.Source == ledger.FromNames {
+				check(t, w.flush(w.open[0]))
+			}
 		}
 		check(t, w.Close())
 		return open(file.Bytes())
+	}
+}
+
+func TestPartOfALotWithOneSubject(t *testing.T) {
+	x := newFactory(t)
+	f, ctx := x.identifiedBatch(t, ledger.Identifier{Source: ledger.FromKey, Prefix: "ACME-"})("Plug", "Plug", "Plug"), t.Context()
+	var devices []string
+	var keys []ledger.Hash
+	must(x.Submit(ctx, f, x.receipts, func(r Result) error { devices = append(devices, r.Device); return nil }))
+	for it := range f.Items() {
+		keys = append(keys, keyOf(it.DER))
+	}
+	var got tally
+	sent, receipts := 0, bytes.NewReader(must(os.ReadFile(x.receipts)))
+	recall := func(only Selection) error {
+		send := func(bodies [][]byte) ([]ledger.Verdict, error) { sent += len(bodies); return nil, nil }
+		return Recall(ctx, f, RecallConfig{Client: x.Net.Client, Only: only, Send: send}, got.add)
+	}
+	var file bytes.Buffer
+	for i, err := range []error{recall(Selection{"Plug": false}), f.Drop(ctx, &file, x.line.LineKey, Selection{"Plug": false}, got.add),
+		FindReceipts(receipts, []string{"Plug"}, func(string, Receipt) error { return nil })} {
+		if code, _ := reason.CodeOf(err); code != reason.DuplicateSerial || sent != 0 {
+			t.Errorf("command %d with the shared subject: %v, and %d revocations", i, err, sent)
+		}
+	}
+	third := fmt.Sprintf("%x", keys[2])
+	check(t, recall(Selection{devices[1]: false, third: false}))
+	got.expect(t, "Plug accepted", "Plug accepted")
+	check(t, f.Drop(ctx, &file, x.line.LineKey, Selection{third: false}, got.add))
+	got.expect(t, "Plug accepted")
+	var found ledger.Hash
+	check(t, FindReceipts(receipts, devices[1:2], func(_ string, r Receipt) error { found = keyOf(r.Certificate); return nil }))
+	if left := open(file.Bytes()).Len(); sent != 2 || left != 2 || found != keys[1] {
+		t.Errorf("%d revocations, %d items left, and the receipt of key %x", sent, left, found)
 	}
 }
 

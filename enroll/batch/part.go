@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -41,7 +42,50 @@ func (only Selection) take(serial string) bool {
 	if selected {
 		only[serial] = true
 	}
-	return selected || only == nil
+	return selected
+}
+
+// pick reports for each item of f whether it is selected. A CA-issued certificate also answers to the SHA-256 of its key
+// and, unless c is nil, to its serial on the ledger. Such certificates may share a subject, so pick fails if one entry
+// names several devices.
+func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bool, error) {
+	if only == nil {
+		return slices.Repeat([]bool{true}, f.count), nil
+	}
+	picked, named := make([]bool, f.count), map[string]string{}
+	for _, p := range f.places {
+		var ca ledger.CARecord
+		s, err := f.slice(p)
+		if err == nil && c != nil {
+			err = c.Retry(ctx, func() (err error) { ca, err = s.registration(ctx, c); return err })
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i, it := range s.Items {
+			if picked[p.first+i] = only.take(it.Serial); s.CA == nil {
+				continue
+			}
+			cert, err := profile.Read(it.DER)
+			if err != nil {
+				continue
+			}
+			key := fmt.Sprintf("%x", ledger.Sum(cert.SPKI))
+			device := key
+			if serial, _ := ca.Identifier.Serial(cert, ca.Key); c != nil && serial != "" {
+				device = serial
+			}
+			if picked[p.first+i] {
+				if other := cmp.Or(named[it.Serial], device); other != device {
+					return nil, reason.New(reason.DuplicateSerial, "%q names both %s and %s; list such values instead", it.Serial, other, device)
+				}
+				named[it.Serial] = device
+			}
+			byKey, bySerial := only.take(key), only.take(device)
+			picked[p.first+i] = picked[p.first+i] || byKey || bySerial
+		}
+	}
+	return picked, nil
 }
 
 // reportMissing reports the serials that take has not seen.
@@ -70,17 +114,23 @@ type changer struct {
 
 // run changes the selected devices, and reports each serial to sink.
 func (x changer) run(ctx context.Context, c *client.Client, f *File, only Selection, sink Sink) error {
+	picked, err := only.pick(ctx, f, c)
+	if err != nil {
+		return err
+	}
 	var unreadable error
 	selected := func(yield func(Item) bool) {
+		n := 0
 		for it, err := range f.Items() {
-			if unreadable = err; err != nil || only.take(it.Serial) && !yield(it) {
+			if unreadable = err; err != nil || picked[n] && !yield(it) {
 				return
 			}
+			n++
 		}
 	}
 	work := func(ctx context.Context, items []Item) ([]change, error) { return x.prepare(ctx, c, items) }
 	seen := newIndex()
-	err := pipeline(ctx, inFlight, chunks(selected, maxSliceItems), work, func(changes []change) error {
+	err = pipeline(ctx, inFlight, chunks(selected, maxSliceItems), work, func(changes []change) error {
 		// Two certificates of one device may need only one operation.
 		return x.apply(slices.DeleteFunc(changes, func(d change) bool { return d.body != nil && seen.add(d.body, 1) != 0 }), sink)
 	})
@@ -169,6 +219,10 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 	if err != nil {
 		return err
 	}
+	picked, err := only.pick(ctx, f, nil)
+	if err != nil {
+		return err
+	}
 	w, err := NewWriter(out, WriterConfig{Organisation: f.Organisation(), LineKey: line, Extend: &File{header: f.header}})
 	if err != nil {
 		return err
@@ -181,9 +235,9 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 		var kept []Item
 		var dropped []Result
 		for i, it := range s.Items {
-			if selected := only != nil && only.take(it.Serial); repeated[p.first+i] {
+			if repeated[p.first+i] {
 				dropped = append(dropped, Result{Serial: it.Serial, Detail: "repeated " + repeatedKey(it).Detail})
-			} else if selected {
+			} else if only != nil && picked[p.first+i] {
 				dropped = append(dropped, Result{Serial: it.Serial})
 			} else {
 				kept = append(kept, it)

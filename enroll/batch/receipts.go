@@ -122,7 +122,7 @@ func (j *journal) append(r *record) error {
 func (j *journal) close() error { return errors.Join(j.f.Sync(), j.f.Close()) }
 
 // FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one. If a
-// device has several certificates, it takes the first. It does not verify the receipts.
+// device has several certificates, it takes the first. A serial may be a Result's Device. It does not verify the receipts.
 func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r Receipt) error) error {
 	magic := make([]byte, len(receiptsMagic))
 	if _, err := r.ReadAt(magic, 0); err != nil || string(magic) != receiptsMagic {
@@ -155,8 +155,16 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 func (r *record) find(wanted map[string]bool, found func(string, Receipt) error) (err error) {
 	var receipts []Receipt
 	for i, res := range r.Results {
-		if !wanted[res.Serial] || !res.Code.OK() {
+		name := res.Serial
+		if res.Device != "" && wanted[res.Device] {
+			name = res.Device
+		}
+		if !wanted[name] || !res.Code.OK() {
 			continue
+		}
+		if name != res.Device && res.Device != "" &&
+			slices.ContainsFunc(r.Results[i:], func(o Result) bool { return o.Serial == name && o.Code.OK() && o.Device != res.Device }) {
+			return reason.New(reason.DuplicateSerial, "%q names several devices; give a serial on the ledger, such as %s", name, res.Device)
 		}
 		if receipts == nil {
 			if receipts, err = r.unpack(); err != nil {
@@ -166,8 +174,8 @@ func (r *record) find(wanted map[string]bool, found func(string, Receipt) error)
 		if certifiedSerial(receipts[i].Certificate, res.Serial) != res.Serial {
 			return errDamaged
 		}
-		delete(wanted, res.Serial)
-		if err := found(res.Serial, receipts[i]); err != nil {
+		delete(wanted, name)
+		if err := found(name, receipts[i]); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ type Result struct {
 	Code   reason.Code
 	Detail string // the offending value, if known, or a remark on a success
 	Leaf   uint64 // the index of the log entry, or 0
+	Device string // the serial on the ledger, if the CA's registration derives it
 }
 
 // A Sink receives results in the order of the items, from one goroutine. An error stops the work.

@@ -101,6 +101,9 @@ func newReport(cmd *cobra.Command, path, success string, total int) (*report, er
 func (r *report) add(res batch.Result) error {
 	r.counts[res.Code]++
 	result, slug, message, leaf := r.success, "", res.Detail, ""
+	if message == "" && res.Device != "" && res.Device != res.Serial {
+		message = "on the ledger as " + res.Device
+	}
 	if res.Code != reason.Accepted {
 		row := reason.Of(res.Code)
 		result, slug, message = row.Slug, row.Slug, row.Sentence
