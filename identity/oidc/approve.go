@@ -187,7 +187,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)
 	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, now), Time: now.Unix()}
-	if s.Subject, err = p.subject(ctx, who.DID, true, s.Ask.ClientID); err != nil {
+	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
 		return err
 	}
 	if unmet := s.Ask.check(s.Subject, s.Local.ACR, s.Local.Time); unmet != nil {

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/quorate-pki/quorate/identity/apps"
@@ -74,6 +73,7 @@ func TestPublicClient(t *testing.T) {
 	has(t, v.rotate(object{"refresh_token": first.text("refresh_token")[:idLength] + strings.Repeat("A", 2*secretLength)}), "error", "invalid_grant")
 	second := v.rotate(first)
 	o.restart()
+	has(t, v.rotate(first), "refresh_token", second["refresh_token"]) // The app has lost the response.
 	third := v.rotate(second)
 	v.claims(third)
 	hasError(t, v.rotate(first), "invalid_grant", reason.RefreshTokenReused)
@@ -81,18 +81,19 @@ func TestPublicClient(t *testing.T) {
 	has(t, v.userinfo(third), "error", "invalid_token")
 
 	var wg sync.WaitGroup
-	var refreshed atomic.Int32
 	tokens := v.loginWithPKCE("prompt", "login")
 	for range 8 {
 		wg.Go(func() {
-			if v.rotate(tokens)["access_token"] != nil {
-				refreshed.Add(1)
+			if got := v.rotate(tokens); got["access_token"] == nil {
+				t.Errorf("a concurrent refresh gives %v", got)
 			}
 		})
 	}
-	if wg.Wait(); refreshed.Load() != 1 {
-		t.Errorf("concurrent requests used one refresh token %d times", refreshed.Load())
-	}
+	wg.Wait()
+	o.skip(refreshGrace / 2)
+	v.claims(v.rotate(tokens))
+	o.skip(refreshGrace / 2) // A repetition does not extend the period.
+	hasError(t, v.rotate(tokens), "invalid_grant", reason.RefreshTokenReused)
 	has(t, v.userinfo(tokens), "error", "invalid_token")
 }
 

@@ -1,8 +1,10 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"database/sql"
 	"encoding/base64"
@@ -104,6 +106,7 @@ type release struct {
 	Attributes   map[string]any `json:"attributes,omitempty"`
 	Proof        *login.Proof   `json:"proof,omitempty"`
 	Line         *camara.Line   `json:"line,omitempty"` // for the CAMARA APIs
+	Seed         string         `json:"seed,omitempty"` // for another operator; see Provider.subject
 }
 
 // pick returns the attributes that belong to the released choices.
@@ -199,14 +202,20 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 
 // subject returns the pairwise identifier of a person in an app's sector (OpenID Connect Core, section 8.1). Each person
 // has a secret of their own, so that nobody can compute their identifiers after erasure.
-func (p *Provider) subject(ctx context.Context, did string, local bool, clientID string) (string, error) {
+//
+// A person's first login derives that secret from a seed, which their home operator keeps until it erases them. They
+// therefore get the same secret again after the restore of an older backup. If the app belongs to another operator, the
+// result is the seed for that operator.
+func (p *Provider) subject(ctx context.Context, did string, local bool, seed, clientID string) (string, error) {
 	sector := accountClient
 	if clientID != accountClient {
 		app, err := apps.Lookup(p.cfg.Ledger, clientID)
 		if err != nil {
 			return "", err
 		}
-		sector = app.Sector
+		if sector = app.Sector; app.Operator != p.cfg.Ledger.Operator() {
+			sector = "operator " + app.Operator
+		}
 	}
 	var secret []byte
 	read := func() error {
@@ -214,7 +223,8 @@ func (p *Provider) subject(ctx context.Context, did string, local bool, clientID
 	}
 	err := read()
 	if errors.Is(err, sql.ErrNoRows) {
-		if secret, err = p.cfg.Secrets.Encrypt(ctx, p.reader, "oidc_subjects.secret", did, login.NewSalt()); err != nil {
+		secret = digest(keyedHash(p.targetKey, "subject "+did+" "+cmp.Or(seed, rand.Text())))
+		if secret, err = p.cfg.Secrets.Encrypt(ctx, p.reader, "oidc_subjects.secret", did, secret); err != nil {
 			return "", err
 		}
 		_, err = p.writer.Exec(ctx, `INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,

@@ -244,7 +244,7 @@ func (p *Provider) approveVisitor(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if s.Subject, err = p.subject(ctx, released.DID, false, s.Ask.ClientID); err != nil {
+	if s.Subject, err = p.subject(ctx, released.DID, false, released.Seed, s.Ask.ClientID); err != nil {
 		return err
 	}
 	if unmet := s.Ask.check(s.Subject, released.ACR, released.AuthTime); unmet != nil {
@@ -275,6 +275,7 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 	if err != nil {
 		return out, err
 	}
+	released.Seed = s.Subject
 	out.JWT, err = p.seal(typeRelease, from.Name, releaseResponse{q.Challenge, released})
 	return out, err
 }

@@ -67,6 +67,26 @@ func TestAcrossOperators(t *testing.T) {
 	}
 }
 
+func TestSubjectSurvivesRestore(t *testing.T) {
+	one, _, bob, shop := setupTwo(t)
+	const number = "+8613800000077"
+	alice := one.enrol(number, "Alice")
+	visit := func(a *app) any {
+		b := a.atHome(newTab(), "openid").enter(bobNumber)
+		bob.approve()
+		return a.claims(a.redeem(b.result("code")))["sub"]
+	}
+	visit(one.register(Registration{RedirectURIs: []string{"https://other.shop.example/cb"}})) // The first app must not matter.
+	own, visitor := shop.claims(shop.signIn(alice, number, "openid"))["sub"], visit(shop)
+
+	must(one.cfg.DB.ExecContext(t.Context(), `DELETE FROM oidc_subjects`)) // The backup is older than their first logins.
+	one.restart()
+	has(t, shop.claims(shop.signIn(alice, number, "openid")), "sub", own)
+	if got := visit(shop); got != visitor {
+		t.Errorf("the visitor's sub changed from %v to %v", visitor, got)
+	}
+}
+
 func TestRefusedReferrals(t *testing.T) {
 	one, two, _, shop := setupTwo(t)
 	three := one.operator("op-three")

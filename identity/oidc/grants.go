@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"net/http"
 	"strings"
@@ -160,12 +161,19 @@ func familyOf(token string) string { return token[:min(len(token), idLength+secr
 
 // nextRefreshToken returns the refresh token for the response to a refresh. Only a public client's token rotates
 // (RFC 9700, section 4.14.2), because another app's token is useless without its credentials.
-func nextRefreshToken(ctx context.Context) string {
+// The new token derives from the old one, so that two tabs, or an app that lost the response, get the same one.
+func (pr *protocol) nextRefreshToken(ctx context.Context) string {
 	x := exchangeOf(ctx)
-	if x.app.public() {
-		return familyOf(x.form.Get("refresh_token")) + rand.Text()
+	token := x.form.Get("refresh_token")
+	if !x.app.public() {
+		return token
 	}
-	return x.form.Get("refresh_token")
+	return familyOf(token) + hex.EncodeToString(digest(keyedHash(pr.keys.Load().cookie, "refresh "+token))[:secretLength/2])
+}
+
+// repeatsRefresh reports whether the request has the token that the session's latest refresh replaced a moment ago.
+func (pr *protocol) repeatsRefresh(ctx context.Context, s *session) bool {
+	return pr.cfg.Now().Sub(s.RotatedAt) < refreshGrace && matches(s.Refresh, pr.nextRefreshToken(ctx))
 }
 
 // refuseReuse ends a session whose refresh token two parties have used. One of them must have stolen it.
@@ -206,7 +214,7 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 	switch x := exchangeOf(ctx); {
 	case !matches(s.Family, familyOf(token)) || s.Ask.ClientID != x.appID:
 		return nil, goidc.ErrNotFound
-	case x.r.URL.Path == tokenPath && !matches(s.Refresh, token):
+	case x.r.URL.Path == tokenPath && !matches(s.Refresh, token) && !pr.repeatsRefresh(ctx, s):
 		return nil, pr.refuseReuse(ctx, s)
 	case x.r.URL.Path == introspectionPath:
 		if !matches(s.Refresh, token) {
@@ -282,13 +290,17 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 	switch {
 	case g.RevokedAt != 0:
 		return pr.protocolError(pr.sessions.delete(ctx, s))
-	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // A refresh without rotation changes nothing.
+	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // The refresh is repeated, or does not rotate.
 		return nil
 	case s.State == stateRedeemed:
-		s.Refresh = digest(g.RefreshToken)
+		s.Refresh, s.RotatedAt = digest(g.RefreshToken), now
 		err := pr.sessions.save(ctx, s)
 		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
-			return pr.refuseReuse(ctx, s)
+			if s, err = pr.sessions.get(ctx, s.id); err == nil && s.State == stateRedeemed && !pr.repeatsRefresh(ctx, s) {
+				return pr.refuseReuse(ctx, s)
+			} else if err == nil && s.State != stateRedeemed {
+				err = reason.New(reason.LoginEnded, "")
+			}
 		}
 		return pr.protocolError(err)
 	case s.Flow == flowClient:

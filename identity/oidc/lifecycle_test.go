@@ -77,7 +77,7 @@ func TestRotationKeepsUsers(t *testing.T) {
 	mobile := must(o.RegisterApp(t.Context(), Registration{Name: "Shop", Kind: apps.Native, Origin: shop.Origin,
 		RedirectURIs: []string{"example.shop:/cb", "http://127.0.0.1/cb", "http://[::1]/cb", shop.Origin + "/app"}}))
 	expect(t, errOf(o.RotateApp(t.Context(), Rotation{ID: mobile.ID})), reason.BadApp)
-	if mobile.Secret != "" || must(o.subject(t.Context(), alice.did, true, mobile.ID)) != sub {
+	if mobile.Secret != "" || must(o.subject(t.Context(), alice.did, true, "", mobile.ID)) != sub {
 		t.Error("the site's mobile app has a secret or another sub")
 	}
 }

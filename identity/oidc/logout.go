@@ -66,7 +66,7 @@ func (p *Provider) logout(w http.ResponseWriter, r *http.Request) error {
 	if b != nil && r.Method != http.MethodPost {
 		var subject string
 		if h != nil && h.AuthTime >= b.Since {
-			if subject, err = p.subject(r.Context(), b.DID, b.Local != nil, h.ClientID); err != nil {
+			if subject, err = p.subject(r.Context(), b.DID, b.Local != nil, "", h.ClientID); err != nil {
 				return err
 			}
 		}

@@ -50,6 +50,7 @@ const (
 	tokenLifetime   = 10 * time.Minute    // of access tokens and ID tokens
 	onlineLifetime  = 12 * time.Hour      // of a refresh token
 	offlineLifetime = 30 * 24 * time.Hour // of a refresh token with the scope offline_access
+	refreshGrace    = time.Minute         // in which a refresh can be repeated with the replaced token
 	browserLifetime = 12 * time.Hour      // for which a login counts for further logins in its browser
 	accountLifetime = 15 * time.Minute    // of a visit to the account page
 )
@@ -98,7 +99,7 @@ type Provider struct {
 	handler  http.Handler
 	web      *http.Client // for URLs that other operators or apps chose
 
-	targetKey []byte // hides phone numbers and addresses in the database
+	targetKey []byte // hides phone numbers and addresses in the database, and derives pairwise secrets
 	keys      atomic.Pointer[keyRing]
 	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
 	sites     *site.Checker

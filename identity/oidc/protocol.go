@@ -125,7 +125,7 @@ func (pr *protocol) grantOptions() []provider.Option {
 		provider.WithCIBAGrant(provider.CIBAGrantConfig{Manager: pr, DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll}},
 			provider.WithCIBASessionHandler(pr.beginCIBA), provider.WithCIBAPollingInterval(1),
 			provider.WithCIBALifetime(int(answerLifetime.Seconds()))),
-		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(), provider.WithRefreshTokenFunc(nextRefreshToken)),
+		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(), provider.WithRefreshTokenFunc(pr.nextRefreshToken)),
 		provider.WithClientCredentialsGrant(),
 		provider.WithGrantHandler(pr.handleGrant),
 		provider.WithErrorHandler(func(ctx context.Context, err error) {

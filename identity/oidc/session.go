@@ -86,6 +86,8 @@ type session struct {
 	Refresh []byte `json:"refresh,omitempty"` // hash of the current refresh token
 	Family  []byte `json:"family,omitempty"`  // hash of its start; see familyOf
 
+	RotatedAt time.Time `json:"rotated_at,omitzero"` // when Refresh last changed
+
 	NumberChecked bool `json:"number_checked,omitempty"` // whether the app has used its one call of Number Verification
 
 	Challenge string      `json:"challenge,omitempty"` // of a passkey's registration on the account page

@@ -101,7 +101,7 @@ func (p *Provider) reusableBrowser(r *http.Request, s *session) (*session, error
 		return nil, err
 	}
 	if s.Ask.Subject != "" {
-		if subject, err := p.subject(r.Context(), b.DID, b.Local != nil, s.Ask.ClientID); subject != s.Ask.Subject {
+		if subject, err := p.subject(r.Context(), b.DID, b.Local != nil, "", s.Ask.ClientID); subject != s.Ask.Subject {
 			return nil, err
 		}
 	}
@@ -133,7 +133,7 @@ func (p *Provider) reuse(r *http.Request, s, b *session, number string) error {
 	if err := p.sessions.countApproval(who.DID + " " + a.ClientID); err != nil {
 		return err
 	}
-	if s.Subject, err = p.subject(ctx, who.DID, true, a.ClientID); err != nil {
+	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), a.ClientID); err != nil {
 		return err
 	}
 	s.Local = &approval{KeyID: last.KeyID, ACR: last.ACR, Time: last.Time, ConsentID: consentID, Claims: claims}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -24,6 +25,9 @@ type Person struct {
 	salt    []byte
 	digests [][]byte
 }
+
+// Seed returns a secret that belongs to this version of the person's record. Nobody can compute it after erasure.
+func (p *Person) Seed() string { return hex.EncodeToString((&body{Salt: p.salt}).derive(255, nil)) }
 
 // A Record is the part of a person that the commitment covers.
 type Record struct {
