@@ -148,7 +148,7 @@ func (s *site) application() {
 		for _, name := range []string{"X-Quorate-DID", "X-Quorate-Vendor", "X-Quorate-Serial", "X-Client-Certificate"} {
 			fmt.Fprint(w, " ", r.Header.Values(name))
 		}
-		if r.Header.Get("X_Quorate_DID") != "" {
+		if r.Header.Get("X_Quorate_DID")+r.Header.Get("X.Quorate.DID") != "" {
 			fmt.Fprint(w, " and a forged header")
 		}
 		if r.URL.Path == "/stream" {

@@ -50,7 +50,8 @@ func (s *site) checkDevices(c client) {
 // curl also sends forged identity headers, and the good device's certificate in $CLAIM.
 const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)}"
 	curl -sS --cacert etc/quorate/tls/own.crt ${CERT:+--cert $CERT --key $KEY} -H "X-Client-Certificate: $CLAIM" \
-		-H 'X-Quorate-DID: forged' -H 'X_Quorate_DID: forged' -H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://localhost:$PORT/`
+		-H 'X-Quorate-DID: forged' -H 'X_Quorate_DID: forged' -H 'X.Quorate.DID: forged' \
+		-H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://localhost:$PORT/`
 
 func TestNginxForwardAuth(t *testing.T) {
 	s := newOperatorSite(t, "nginx")
@@ -97,6 +98,7 @@ func (s *site) checkForwardAuth() {
 		refused:  `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
 	s.expect("CERT=\n"+curl, `^curl: .* failed$`)
+	s.expect(c.as("GOOD")+` --http1.1 -H 'Connection: X-Quorate-DID, X-Quorate-Vendor, X-Quorate-Serial'`, c.admitted)
 	s.checkDevices(c)
 }
 

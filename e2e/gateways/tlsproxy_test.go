@@ -52,12 +52,16 @@ func TestMosquitto(t *testing.T) {
 	s := newSite(t, "mosquitto")
 	s.up("--members", "1")
 	s.run(`install_files; deliver A B C D; enrol A B C D`)
+	// If root starts mosquitto, it changes to its own user before it reads any key. systemd creates the state directory.
+	s.run(`chmod 755 .; mkdir -p var/lib/quorate-gateway; cd etc/quorate/tls
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=mosquitto -keyout mosquitto.key -out mosquitto.crt
+		[ $UID != 0 ] || chown mosquitto mosquitto.key`)
 	backends := []string{s.replacePort("18883"), s.replacePort("18884")}
 	tcp, ws := "ssl://127.0.0.1:"+s.replacePort("8883"), "wss://127.0.0.1:"+s.replacePort("8884")
 	s.gateway("mosquitto")
 	s.install("mosquitto/mosquitto.conf", "conf.d/devices.conf")
 	s.write("acl", "pattern write devices/%u\npattern read devices/#\n")
-	s.write("mosquitto.conf", "user root\nacl_file acl\ninclude_dir conf.d\n") // An ordinary user stays who they are.
+	s.write("mosquitto.conf", "acl_file acl\ninclude_dir conf.d\n")
 	s.background("mosquitto", "-c", "mosquitto.conf")
 	s.eventually(`for port in `+backends[0]+` `+backends[1]+`; do : > /dev/tcp/127.0.0.1/$port; done`, `ok$`)
 

@@ -37,9 +37,9 @@ http:
           cert: /etc/quorate/tls/proxy.crt
           key: /etc/quorate/tls/proxy.key
         authRequestHeaders: [X-Forwarded-Tls-Client-Cert]
-        # This replaces the headers of the same names that a client sends. Many applications read an underscore as a
-        # hyphen, so it removes those forms too.
-        authResponseHeadersRegex: (?i)^X[-_]Quorate[-_]
+        # This replaces the headers of the same names that a client sends. Many applications read an underscore or a
+        # dot as a hyphen, so it removes those forms too.
+        authResponseHeadersRegex: (?i)^X.Quorate.
   services:
     application:
       loadBalancer:
