@@ -51,7 +51,7 @@ func registryVerbs() []verb {
 		})},
 		{"ca retire", "ca retire", (*world).vouches, func(w *world, path string) []string {
 			return append([]string{"--key", path + ".key"}, w.admins(path)...)
-		}, []string{"channel", "records", "receipts", "transactions"}, true,
+		}, signed, true,
 			logged(func(w *world, _ string) []string {
 				return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":[]`}
 			})},
