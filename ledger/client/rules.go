@@ -69,7 +69,6 @@ type EndorserRegistration struct {
 	Key          ledger.Hash // id of the line key or the CA's key; zero for admins
 	CA           bool
 	NoPossession bool // set by the caller if a line key submitted what the CA issued
-	Attested     bool // set by the caller if that line key attested possession
 	Line         *ledger.LineKey
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord

@@ -12,6 +12,9 @@ import (
 // the newest can be good. A service key may revoke that entry and publish the device again, so that its service can
 // follow the vendor's CRL and a stolen service key does no lasting damage.
 
+// maxPerServiceKey limits the entries of one service key in a foreign record, so that a stolen key cannot fill it.
+const maxPerServiceKey = ledger.MaxCertificatesPerKey / 4
+
 // foreign validates the publication of a foreign device.
 func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e *ledger.Effects) (*outcome, error) {
 	s := val.fold.st
@@ -28,8 +31,12 @@ func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e
 	case !known:
 		return refuse(reason.New(reason.ProfileNotGranted, "%d is not known", a.Profile)), nil
 	}
-	if _, no, err := s.foreignRecord(a, val.header.Time); no != nil || err != nil {
+	k, no, err := s.foreignRecord(a, val.header.Time)
+	if no != nil || err != nil {
 		return orRefuse(no, err)
+	}
+	if len(slices.DeleteFunc(slices.Clone(k.Certificates), func(c ledger.CertificateInfo) bool { return c.Voucher != service })) >= maxPerServiceKey {
+		return refuse(reason.New(reason.TooManyCertificates, "")), nil
 	}
 	if no, err := val.quota(&service, s.registry.keys[service], org); no != nil || err != nil {
 		return no, err

@@ -123,3 +123,13 @@ func TestBulkRevocationOfTheServiceKeyReachesForeignDevices(t *testing.T) {
 	}
 	x.publishForeign(reason.ServiceKeyRevoked, a, serviceOne)
 }
+
+func TestStolenServiceKeyCannotFillAForeignRecord(t *testing.T) {
+	x := startOperators(t, nil)
+	a := x.foreign("op-one", "OUT-1", "out")
+	for range ledger.MaxCertificatesPerKey / 4 {
+		leaf := x.publishForeign(reason.Accepted, a, serviceOne)
+		x.accepted(changeForeign(a, on(leaf, ledger.Revoke, ledger.PrivilegeWithdrawn)), serviceOne)
+	}
+	x.publishForeign(reason.TooManyCertificates, a, serviceOne)
+}

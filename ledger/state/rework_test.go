@@ -131,3 +131,20 @@ func TestUploaderHoldsAnItemBack(t *testing.T) {
 	expect(t, verdicts[1], reason.HeldBack)
 	expect(t, verdicts[2], reason.Accepted)
 }
+
+func TestLineKeyCannotAttestItsWayPastARule(t *testing.T) {
+	x := startRivals(t)
+	x.must(&ledger.Return{}, "ACME-1", one)
+	x.decide(x.proposal(1, ruleBody(0, nil, admit(`return "unproven" if c.possession == "not-shown" else True`), "")))
+	attested := func(number int64, serial string) []byte {
+		issuer := x.cas["acme-cells"]
+		p := state.Examine(issuer.PublishBy(x.c.Issue(issuer, number, serial, dns, "device/new"))).Args.(*ledger.Publish)
+		p.Attested = true
+		return ledger.EncodeBody(ledger.OpPublish, p)
+	}
+	x.answered(reason.RuleRefused, attested(98, "ACME-9"), batchLine)
+	approval, rekey := x.reworkOf(x.keyRecord("ACME-1"), attested(99, "ACME-1"))
+	rekey.Rework.Attested = true
+	x.accepted(approve(approval), acme)
+	x.answered(reason.RuleRefused, encodeStep(rekey), batchLine)
+}

@@ -199,6 +199,9 @@ func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Pr
 		NFTypes: cert.NFTypes(), KeyKind: cert.Key.Kind.String(), KeyBits: cert.Key.Bits, Signature: cert.SigAlg.String(),
 		NotBefore: 1000 * cert.NotBefore, NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest, KeyUsage: cert.KeyUsage.Names(),
 	}
+	if kind != "issue" && e.Possession == ledger.PossessionAttested { // A line key could otherwise pass a rule by its own word.
+		c.Possession = ledger.PossessionName(ledger.PossessionNone)
+	}
 	if e.Voucher != nil { // nil if the owner's admins endorse
 		c.Voucher = hex.EncodeToString(e.Voucher[:])
 	}
@@ -230,7 +233,6 @@ type Endorsement struct {
 	Key          ledger.Hash     // id of the line key or CA key; zero if the owner's admins endorse a rekey
 	CA           bool            // Key belongs to a CA
 	NoPossession bool            // with CA: a line key signed the transaction instead of the certificate's key
-	Attested     bool            // with NoPossession: see ledger.Publish.Attested
 	Line         *ledger.LineKey // the line key; for a CA or admins, only the owner and namespaces are set
 	Organisation *ledger.OrgRecord
 	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // the records of Line's namespaces
@@ -241,7 +243,7 @@ func (v *Endorsement) recordEvidence(e *ledger.Effects, rekey bool, namespaces [
 	recordEvidence(e, v.Line.Owner, v.Key, namespaces)
 	switch {
 	case v.CA && v.NoPossession:
-		e.Evidence, e.Possession = ledger.EvidenceChain, unprovenPossession(v.Attested)
+		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionNone
 	case v.CA:
 		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
 	case v.Key == ledger.Hash{}:

@@ -291,7 +291,7 @@ func endorserOf(p *ledger.Publish, e *ledger.Effects) endorser {
 	switch {
 	case p.CA != nil:
 		attested := p.Attested && e.Possession == ledger.PossessionAttested
-		return endorser{ca: *p.CA, noPossession: attested || e.Possession == ledger.PossessionNone, attested: attested}
+		return endorser{ca: *p.CA, noPossession: attested || e.Possession == ledger.PossessionNone}
 	case e.Voucher != nil:
 		return endorser{line: *e.Voucher}
 	case e.Owner != nil:

@@ -129,7 +129,6 @@ type endorser struct {
 	// noPossession is set if a line key signed the submission of a CA-issued certificate. The device then did not prove
 	// possession of its key.
 	noPossession bool
-	attested     bool // that line key attested possession
 }
 
 func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
@@ -159,7 +158,7 @@ func (j *replayer) registration(ctx context.Context, by endorser) (v *client.End
 	case by.ca != ledger.Hash{}:
 		v, err = j.client.VouchingCA(ctx, by.ca)
 		if err == nil {
-			v.NoPossession, v.Attested = by.noPossession, by.attested
+			v.NoPossession = by.noPossession
 		}
 	case !by.admins.IsZero():
 		v, err = j.client.VouchingAdmins(ctx, by.admins)
@@ -184,7 +183,7 @@ func (j *replayer) candidate(v *client.EndorserRegistration, rekey bool, prof ui
 		code, _ := reason.CodeOf(err)
 		return nil, reason.New(code, "%v", err)
 	}
-	return state.Candidate(state.Endorsement{Key: v.Key, CA: v.CA, NoPossession: v.NoPossession, Attested: v.Attested, Line: v.Line,
+	return state.Candidate(state.Endorsement{Key: v.Key, CA: v.CA, NoPossession: v.NoPossession, Line: v.Line,
 		Organisation: v.Organisation, Namespaces: v.Namespaces}, rekey, prof, cert, b.time)
 }
 
