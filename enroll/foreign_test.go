@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"fmt"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
@@ -95,7 +96,7 @@ func testForeignDevices(f *fixture) {
 	f.stop()
 	f.cfg.Outbound = outbound.Loopback()
 	f.start()
-	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testVendorCRL, testVendorJoinsLater} {
+	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testAnotherCustomer, testVendorCRL, testVendorJoinsLater} {
 		test(f)
 	}
 }
@@ -178,6 +179,24 @@ func testDeliveryNotes(f *fixture) {
 	if left != 0 {
 		f.t.Errorf("%d entries of a removed CA are left", left)
 	}
+}
+
+// testAnotherCustomer has a CA below the same root attack a delivery note of keys.
+func testAnotherCustomer(f *fixture) {
+	const name = "foreign-chip"
+	root := f.certify(nil, "Chip CA")
+	bought, rival := f.certify(root, "BOUGHT"), f.certify(root, "Rival CA")
+	key := fmt.Sprintf("%x", ledger.Sum(bought.RawSubjectPublicKeyInfo))
+	check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: name, Certificates: [][]byte{root.Raw}}))
+	check(f.t, f.importNote(name, "lot", false, key))
+	forged := f.certify(rival, key, func(c *x509.Certificate) { c.CRLDistributionPoints = []string{"http://127.0.0.1:1/crl"} })
+	f.refuseForeign(reason.NotOnDeliveryNote, key, forged, rival.Certificate)
+	f.refuseForeign(reason.ForeignChainRefused, "", f.certify(rival, "", func(c *x509.Certificate) { c.Subject.SerialNumber = "key\t" + key }), rival.Certificate)
+	if status, err := f.Foreign().Status(f.t.Context(), name); err != nil || len(status.Followed) > 0 {
+		f.t.Errorf("a device that is on no delivery note made the service follow %v (%v)", status.Followed, err)
+	}
+	f.enrolForeign(bought)
+	check(f.t, f.Foreign().Remove(f.t.Context(), name, true))
 }
 
 func testVendorCRL(f *fixture) {

@@ -74,8 +74,9 @@ func setCRLs(t *store.Tx, v *vendor) error {
 	return err
 }
 
-// discover starts to follow the CRLs that a verified chain names, unless the CA's registration lists its own.
-func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certificate) error {
+// discover starts to follow the CRLs that a verified chain names, unless the CA's registration lists its own. It reports
+// whether any of them is new.
+func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certificate) (added bool, _ error) {
 	for i, parent := range chain[1:] {
 		at := slices.IndexFunc(chain[i].CRLDistributionPoints, isHTTP)
 		if at < 0 || len(v.CRLs) > 0 {
@@ -92,12 +93,13 @@ func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certif
 				v.Name, url, parent.Raw)
 			// A client that disconnects must not make the fetch fail.
 			err = errors.Join(err, r.fetchDue(context.WithoutCancel(ctx), `ca = $2 AND url = $3`, v.Name, url))
+			added = true
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
 	}
-	return nil
+	return added, nil
 }
 
 // Refresh fetches the CRLs that are due. Its error lists every CRL that is unreachable, refused or stale, also if it was

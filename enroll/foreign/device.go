@@ -32,7 +32,7 @@ const (
 const (
 	admitted = `EXISTS (SELECT 1 FROM foreign_cas c WHERE c.name = d.ca AND c.key_ids LIKE '%' || d.anchor || '%' AND (c.admit_all = 1 OR
 		EXISTS (SELECT 1 FROM foreign_entries e CROSS JOIN foreign_notes n
-			WHERE e.entry IN (d.serial, d.alias, d.key_id) AND n.id = e.note AND n.ca = d.ca AND n.state = 'active')))`
+			WHERE e.entry IN (d.serial, d.alias, '` + keyEntry + `' || d.key_id) AND n.id = e.note AND n.ca = d.ca AND n.state = 'active')))`
 	revoked = `EXISTS (SELECT 1 FROM foreign_revoked r WHERE r.ca = d.ca AND r.link IN (d.link1, d.link2, d.link3, d.link4))`
 )
 
@@ -68,13 +68,13 @@ func (r *Registry) Admit(ctx context.Context, operator ledger.OrgID, cert *x509.
 			refusal = cmp.Or(refusal, err)
 			continue
 		}
-		if err := r.discover(ctx, v, chain); err != nil {
-			return nil, err
+		isAdmitted, isRevoked, err := r.judge(ctx, d)
+		if err == nil && isAdmitted && !isRevoked { // No other certificate may choose the CRLs, or their signers.
+			var added bool
+			if added, err = r.discover(ctx, v, chain); added && err == nil {
+				isAdmitted, isRevoked, err = r.judge(ctx, d)
+			}
 		}
-		var isAdmitted, isRevoked bool
-		err = r.reads.QueryRowContext(ctx, `SELECT `+admitted+`, `+revoked+` FROM (SELECT $1 || '' AS ca, $2 || '' AS serial, $3 || '' AS alias,
-			$4 || '' AS key_id, $5 || '' AS anchor, $6 || '' AS link1, $7 || '' AS link2, $8 || '' AS link3, $9 || '' AS link4) d`,
-			d.row...).Scan(&isAdmitted, &isRevoked)
 		switch {
 		case err != nil:
 			return nil, err
@@ -87,6 +87,14 @@ func (r *Registry) Admit(ctx context.Context, operator ledger.OrgID, cert *x509.
 		refusal = reason.New(reason.NotOnDeliveryNote, "no delivery note of %s lists the serial %q or the key %s", v.Name, d.Serial, keyID(cert))
 	}
 	return nil, refusal
+}
+
+// judge reports whether a device's CA admits it, and whether a CRL lists a certificate of its chain.
+func (r *Registry) judge(ctx context.Context, d *Device) (isAdmitted, isRevoked bool, err error) {
+	err = r.reads.QueryRowContext(ctx, `SELECT `+admitted+`, `+revoked+` FROM (SELECT $1 || '' AS ca, $2 || '' AS serial, $3 || '' AS alias,
+		$4 || '' AS key_id, $5 || '' AS anchor, $6 || '' AS link1, $7 || '' AS link2, $8 || '' AS link3, $9 || '' AS link4) d`,
+		d.row...).Scan(&isAdmitted, &isRevoked)
+	return isAdmitted, isRevoked, err
 }
 
 // verify returns the chain from a certificate to one of the vendor's. Both results are nil if no certificate of the vendor

@@ -25,6 +25,9 @@ const (
 	// PartSize is the largest number of entries in a Part.
 	PartSize    = 2000
 	importLease = time.Hour // after which an import that makes no progress is discarded
+
+	// keyEntry begins a stored key hash. No serial has a tab, so a certificate cannot name a listed key as its serial.
+	keyEntry = "key\t"
 )
 
 // A Note is a delivery note: a list of the devices that a CA admits.
@@ -95,7 +98,7 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 // and leading zeros.
 func (v *vendor) normalise(entry string) string {
 	if key, err := ledger.ParseHash(entry); err == nil {
-		return fmt.Sprintf("%x", key)
+		return fmt.Sprintf("%s%x", keyEntry, key)
 	}
 	n, ok := new(big.Int).SetString(strings.TrimPrefix(strings.NewReplacer(":", "", " ", "").Replace(entry), "0x"), 16)
 	if ok && v.identifier.Source == ledger.FromSerialNumber {
