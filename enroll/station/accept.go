@@ -153,6 +153,9 @@ func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool,
 // holdBack stops the device named first, because d has the same key. It returns the refusal for d.
 func (s *Station) holdBack(ctx context.Context, first string, d device) error {
 	detail := fmt.Sprintf("%s and %s have the same key, so both are held back", first, d.serial)
+	if d.csr != nil && d.serial != cmp.Or(d.csr.Serial, d.csr.CommonName) {
+		detail += fmt.Sprintf("; only the client %s named the second, so it may have replayed the first one's CSR", admin.Caller(ctx).Name)
+	}
 	_, err := s.writer.ExecThen(ctx, func(tx *store.Tx) { markStale(tx, first) },
 		`UPDATE certificates SET state = IIF(batch = '', 'held', 'revoke'), code = $2, detail = $3 WHERE key = $1`, d.key, reason.DuplicateKey, detail)
 	s.Log.Error("two devices have the same key", "first", first, "second", d.serial, "client", admin.Caller(ctx).Name)

@@ -26,6 +26,7 @@ func (s *Station) newAPI() http.Handler {
 	admin.Add(api, route("POST /v1/certificates/show", "certificate.show", RoleLine, "Show a device's state, and its receipt once it is published."), s.show)
 	admin.Add(api, route("POST /v1/certificates/list", "certificate.list", RoleLine, "List the certificates, oldest first."), s.list)
 	admin.Add(api, route("POST /v1/certificates/retry", "certificate.retry", RoleSupervisor, "Upload the refused certificates again."), s.retry)
+	admin.Add(api, route("POST /v1/certificates/release", "certificate.release", RoleSupervisor, "Stop holding a device back."), s.release)
 	admin.Add(api, route("POST /v1/certificates/remove", "certificate.remove", RoleSupervisor, "Forget a device. This revokes nothing."), s.remove)
 	admin.Add(api, route("GET /v1/status", "station.status", RoleLine, "Count the certificates that wait."), s.status)
 	return api
@@ -144,6 +145,17 @@ func (s *Station) retry(ctx context.Context, _ struct{}) (Status, error) {
 		return Status{}, err
 	}
 	return s.status(ctx, struct{}{})
+}
+
+// release undoes holdBack. The station cannot tell a second board from a replayed CSR, so a person decides.
+func (s *Station) release(ctx context.Context, in Device) (Record, error) {
+	s.Log.Info("releasing a device", "serial", in.Serial, "client", admin.Caller(ctx).Name)
+	if _, err := s.writer.Exec(ctx, `UPDATE certificates SET state = IIF(leaf > 0, 'published', 'queued'), code = 0, detail = ''
+		WHERE serial = $1 AND state IN ('held', 'revoke')`, in.Serial); err != nil {
+		return Record{}, err
+	}
+	r, err := s.find(ctx, in)
+	return r.record(), err
 }
 
 // remove frees a serial, and returns its last record. A repeated key stays blocked.

@@ -90,7 +90,8 @@ func (s *Station) closeBatch(ctx context.Context) error {
 	err = store.Transact(ctx, s.db, func(tx *store.Tx) error {
 		state := "closed"
 		for _, r := range rows {
-			if !tx.Change(`UPDATE certificates SET state = 'batched', batch = $1 WHERE id = $2 AND state = 'queued'`, id, r.id) {
+			if !tx.Change(`UPDATE certificates SET state = 'batched', earlier = TRIM(earlier || ' ' || batch), batch = $1
+				WHERE id = $2 AND state = 'queued'`, id, r.id) {
 				state = "stale" // The certificate was held back or removed meanwhile.
 			}
 		}
@@ -167,6 +168,9 @@ func (s *Station) upload(ctx context.Context, id string) error {
 	if err := trustpolicy.CheckLedger(ctx, c, now, maxSkew); err != nil {
 		return fmt.Errorf("%w; the station's clock says %s", err, now.UTC().Format(time.RFC3339))
 	}
+	if stale, err := s.refuseRevoked(ctx, c, id); stale || err != nil {
+		return err
+	}
 	data, err := os.ReadFile(s.batchPath(id, ".batch"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -191,6 +195,27 @@ func (s *Station) upload(ctx context.Context, id string) error {
 	}
 	s.confirmed.Store(now.UnixMilli())
 	return s.storeResults(ctx, f, results, now)
+}
+
+// refuseRevoked refuses those certificates of a batch that were in an earlier batch which is revoked. The new batch's id
+// would otherwise undo the admins' decision. It reports whether this has made the batch stale.
+func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string) (stale bool, err error) {
+	lists, err := store.Collect(ctx, s.reader, store.Single[string], `SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
+	for _, earlier := range slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(lists, " ")))) {
+		var b ledger.BatchRecord
+		key, _ := ledger.ParseBatchID(earlier) // The station wrote it.
+		if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordBatch, key[:], &b); err != nil {
+			return false, err
+		} else if len(b.Cuts) > 0 {
+			return true, store.Transact(ctx, s.db, func(tx *store.Tx) error {
+				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4 WHERE batch = $1 AND +state = 'batched'
+					AND INSTR(earlier, $2)`, id, earlier, reason.BatchRevoked, reason.New(reason.BatchRevoked, "batch %s", earlier).Error())
+				tx.Change(`UPDATE batches SET state = 'stale' WHERE id = $1`, id)
+				return nil
+			})
+		}
+	}
+	return false, err
 }
 
 // storeResults stores the result of each item of a batch. It returns the refusal that postpones the batch, if any.

@@ -27,6 +27,7 @@ CREATE INDEX IF NOT EXISTS batches_by_state ON batches (state);
 CREATE TABLE IF NOT EXISTS certificates (id INTEGER PRIMARY KEY AUTOINCREMENT, serial TEXT UNIQUE, key BLOB NOT NULL UNIQUE,
 	der BLOB NOT NULL, issuer BLOB REFERENCES issuers, profile BIGINT NOT NULL, client TEXT NOT NULL, accepted BIGINT NOT NULL,
 	state TEXT NOT NULL DEFAULT 'queued', batch TEXT NOT NULL DEFAULT '', -- the last batch that had it
+	earlier TEXT NOT NULL DEFAULT '', -- the batches that had it before, separated by spaces
 	code BIGINT NOT NULL DEFAULT 0, detail TEXT NOT NULL DEFAULT '', leaf BIGINT NOT NULL DEFAULT 0, label TEXT NOT NULL DEFAULT '');
 CREATE INDEX IF NOT EXISTS certificates_by_state ON certificates (state);
 CREATE INDEX IF NOT EXISTS certificates_by_batch ON certificates (batch);`
@@ -49,7 +50,7 @@ func openDatabase(cfg *Config) (*sql.DB, error) {
 // The roles of clients. A supervisor may also do what a line may.
 const (
 	RoleLine       admin.Role = "line"       // sends requests, and reads their results
-	RoleSupervisor admin.Role = "supervisor" // retries and removes certificates
+	RoleSupervisor admin.Role = "supervisor" // retries, releases and removes certificates
 )
 
 // A Client is a program or a person that may use the station's API.

@@ -386,6 +386,59 @@ func TestRepeatedKey(t *testing.T) {
 	}
 }
 
+// TestReplayedRequest has a stolen token send the CSRs of a published and a batched device under other serials.
+func TestReplayedRequest(t *testing.T) {
+	f := newFactory(t)
+	f.start()
+	supervisor, thief := f.token, must(f.clients().Add(t.Context(), "thief", RoleLine))[0].Token
+	for serial, state := range map[string]string{"ACME-1": "batched", "ACME-2": "published"} {
+		f.online.Store(state == "published")
+		request := csr("0123C0FFEE", newKey())
+		first := f.send(named(serial, request), reason.Accepted)
+		f.await(serial, state)
+		f.token = thief
+		f.send(named("ACME-9", request), reason.DuplicateKey)
+		call[Record](f, "certificates/release", Device{serial}, reason.AdminRoleMissing)
+		if r := f.await(serial, "revoke"); !strings.Contains(r.Detail, "client thief") {
+			t.Errorf("the detail does not name the client: %s", r.Detail)
+		}
+		f.token = supervisor
+		call[Record](f, "certificates/release", Device{serial}, reason.Accepted)
+		f.online.Store(true)
+		if f.await(serial, "published").Receipt == "" || f.send(named(serial, request), reason.Accepted) != first {
+			t.Errorf("%s has no receipt or another certificate after its release", serial)
+		}
+	}
+}
+
+// TestRevokedBatch checks that neither a new line key nor a retry publishes the rest of a batch that the admins revoked.
+func TestRevokedBatch(t *testing.T) {
+	f := newFactory(t)
+	f.cfg.BatchSize, f.cfg.BatchAge = 2, "1h"
+	f.newLineKey("small", 1)
+	f.online.Store(true)
+	f.start()
+	f.send(selfIssued("ACME-1", newKey()), reason.Accepted)
+	rest := f.send(selfIssued("ACME-2", newKey()), reason.Accepted)
+	f.awaitUploadError(reason.QuotaDay.String())
+	id := must(ledger.ParseBatchID(f.await("ACME-2", "batched").Batch))
+	f.administer(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeBatch, Target: id[:]})
+	f.send(selfIssued("ACME-3", newKey()), reason.Accepted)
+	f.newLineKey("large", 100)
+	f.cfg.BatchAge = "0s"
+	f.start()
+	for range 2 {
+		if r := f.await("ACME-2", "refused"); r.Code != reason.BatchRevoked {
+			t.Errorf("the rest of the revoked batch: %+v", r)
+		}
+		f.await("ACME-3", "published")
+		call[Status](f, "certificates/retry", struct{}{}, reason.Accepted)
+	}
+	if _, err := f.net.Client.Find(t.Context(), derOf(rest)); err == nil {
+		t.Error("the rest of the revoked batch was published")
+	}
+}
+
 // TestRotation replaces the line key and the CA while batches wait, and loses a batch file.
 func TestRotation(t *testing.T) {
 	f := newFactory(t)
