@@ -17,7 +17,7 @@ import (
 // signature. It also finds items that repeat the serial of an earlier one, and all devices that share a key. It cannot know
 // the organisation's namespaces, quotas and grants, nor what is published: see Submitter.DryRun.
 func (f *File) Check(ctx context.Context, now time.Time, sink Sink) error {
-	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+	repeated, err := f.repeatedKeys(ctx, nil, keysPerPass)
 	if err != nil {
 		return err
 	}

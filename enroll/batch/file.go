@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -158,8 +159,8 @@ func (f *File) Items() iter.Seq2[Item, error] {
 
 // Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it holds
 // the whole batch in memory. The transactions hold back every device with a repeated key.
-func (f *File) Transactions(ctx context.Context) (transactions [][][]byte, err error) {
-	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+func (f *File) Transactions(ctx context.Context, c *client.Client) (transactions [][][]byte, err error) {
+	repeated, err := f.repeatedKeys(ctx, c, keysPerPass)
 	if err != nil {
 		return nil, err
 	}

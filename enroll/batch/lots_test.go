@@ -29,7 +29,7 @@ func TestRepeatedKeysInSeveralPasses(t *testing.T) {
 	f := open(encode(t, signedBy(newKey()), []Item{item("ACME-1", a), item("ACME-2", b), item("ACME-3", c)},
 		[]Item{item("ACME-2", b), {Serial: "junk", DER: []byte{1}}, {Serial: "more junk", DER: []byte{2}}}, []Item{item("ACME-1", a), item("ACME-4", a)}))
 	for _, perPass := range []int{1, 3, keysPerPass} {
-		got := must(f.repeatedKeys(t.Context(), perPass))
+		got := must(f.repeatedKeys(t.Context(), nil, perPass))
 		if want := []bool{true, false, false, false, false, false, true, true}; !slices.Equal(got, want) {
 			t.Errorf("%d keys in a pass: %v, want %v", perPass, got, want)
 		}
@@ -77,7 +77,7 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 	if _, err := x.Net.Client.DeviceOf(t.Context(), held.DER); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("the first board with a repeated key: %v", err)
 	}
-	if _, m, _ := ledger.ParseBody(must(f.Transactions(t.Context()))[1][0]); !m.(*ledger.Manifest).Holds(1) || m.(*ledger.Manifest).Holds(2) {
+	if _, m, _ := ledger.ParseBody(must(f.Transactions(t.Context(), x.Net.Client))[1][0]); !m.(*ledger.Manifest).Holds(1) || m.(*ledger.Manifest).Holds(2) {
 		t.Errorf("an offer of the batch has the manifest %+v", m)
 	}
 
@@ -202,6 +202,34 @@ func TestRework(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestSubjectsThatHideTheDevice has a CA that identifies devices by another attribute than the one that labels the items.
+func TestSubjectsThatHideTheDevice(t *testing.T) {
+	x, key := newFactory(t), newKey()
+	root := &x509.Certificate{Subject: pkix.Name{CommonName: "Acme CA"}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	root = must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))))
+	line, signer := x.registration(t), signedBy(key).LineKey
+	x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Alg: signer.Alg(),
+		Possession: must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw))), Identifier: ledger.Identifier{Source: ledger.FromAttribute, Attribute: "OU"}})
+	withOneKey := func(units ...string) *File {
+		var file bytes.Buffer
+		w, public := must(NewWriter(&file, x.line)), newKey().Public()
+		for _, unit := range units {
+			der := must(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: pkix.Name{SerialNumber: "ACME-SCRAP", OrganizationalUnit: []string{unit}},
+				NotBefore: root.NotBefore, NotAfter: root.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"a.acme-cells.example"}}, root, public, key))
+			check(t, w.Add(Item{DER: der}, 1, root.Raw))
+		}
+		check(t, w.Close())
+		return open(file.Bytes())
+	}
+	var got tally
+	must(x.Submit(t.Context(), withOneKey("ACME-1"), x.receipts+"1", got.add))
+	must(x.Submit(t.Context(), withOneKey("ACME-2", "ACME-3"), x.receipts+"2", got.add))
+	got.expect(t, "ACME-SCRAP accepted", "ACME-SCRAP duplicate-key", "ACME-SCRAP duplicate-key")
+	must(withOneKey("ACME-1").Review(t.Context(), x.Net.Client, got.add))
+	got.expect(t, "ACME-1 accepted")
 }
 
 func TestReviewOfSoldDevices(t *testing.T) {

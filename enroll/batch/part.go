@@ -215,7 +215,7 @@ func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
 // line signs it. Drop also leaves out every device whose key is repeated, because the last of them would otherwise
 // look sound.
 func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only Selection, sink Sink) error {
-	repeated, err := f.repeatedKeys(ctx, keysPerPass)
+	repeated, err := f.repeatedKeys(ctx, nil, keysPerPass)
 	if err != nil {
 		return err
 	}

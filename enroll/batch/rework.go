@@ -43,28 +43,31 @@ func (s *slice) registration(ctx context.Context, c *client.Client) (ca ledger.C
 	return ca, err
 }
 
-// replaced returns, for each item of a slice, the owner's device that has the item's serial and another key, or nil.
+// replaced returns, for each item of a slice, the owner's device whose key the item would replace, or nil. The device's
+// Serial is its name on the ledger, which the item's subject need not show.
 func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.OrgID) ([]*client.Device, error) {
 	ca, err := s.registration(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	ids := make([]ledger.Hash, len(s.Items))
+	ids, names := make([]ledger.Hash, len(s.Items)), make([]string, len(s.Items))
 	for i, it := range s.Items {
 		cert, err := profile.Read(it.DER)
 		if err != nil {
 			continue
 		}
 		if instance, ok := cert.Instance(); ok && s.Profile == uint64(profile.NF) {
-			ids[i] = ledger.Device(owner, ledger.DeviceInstance, instance.String())
+			ids[i], names[i] = ledger.Device(owner, ledger.DeviceInstance, instance.String()), instance.String()
 		} else if serial, err := ca.Identifier.Serial(cert, ca.Key); err == nil {
-			ids[i] = ledger.Device(owner, ledger.DeviceSerial, serial)
+			ids[i], names[i] = ledger.Device(owner, ledger.DeviceSerial, serial), serial
 		}
 	}
 	devices, err := lookUp(ctx, c, ids)
 	for i, d := range devices {
 		if d != nil && d.KeyID == keyOf(s.Items[i].DER) {
 			devices[i] = nil
+		} else if d != nil {
+			d.Serial = names[i]
 		}
 	}
 	return devices, err
@@ -133,6 +136,9 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 	}
 	if d.Independent {
 		res.Code, res.Detail = reason.ActivationIndependent, "organisation "+d.Holder.String()+" activated it"
+	}
+	if res.Code == reason.Accepted && d.Serial != serial { // A refused row keeps the name that Drop needs.
+		res.Serial, res.Detail = d.Serial, fmt.Sprintf("%s; the batch calls it %q", res.Detail, serial)
 	}
 	return res
 }

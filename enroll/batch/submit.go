@@ -95,7 +95,7 @@ func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err erro
 		return nil, err
 	}
 	u.owner = line.Owner
-	u.repeated, err = f.repeatedKeys(ctx, keysPerPass)
+	u.repeated, err = f.repeatedKeys(ctx, s.Client, keysPerPass)
 	return u, err
 }
 

@@ -17,26 +17,39 @@ import (
 const keysPerPass = 1 << 21
 
 // repeatedKeys reports for each item whether an item with another serial has the same key. It divides the keys by their
-// hash into groups of about perPass, and reads the file once for each group.
-func (f *File) repeatedKeys(ctx context.Context, perPass int) ([]bool, error) {
+// hash into groups of about perPass, and reads the file once for each group. Unless c is nil, it compares the serials
+// that the CAs' registrations derive, because devices may share a subject.
+func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) ([]bool, error) {
 	type use struct {
 		key          uint64
 		serial, item uint32
 	}
 	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
-	uses := make([]use, 0, min(f.count, perPass))
+	uses, cas := make([]use, 0, min(f.count, perPass)), map[string]ledger.CARecord{}
 	for pass := range passes {
 		uses = uses[:0]
-		n := uint32(0)
-		for it, err := range f.Items() {
+		for _, p := range f.places {
+			s, err := f.slice(p)
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return nil, err
 			}
-			id := keyOf(it.DER)
-			if key := maphash.Comparable(seed, id); id != (ledger.Hash{}) && key%passes == pass {
-				uses = append(uses, use{key, uint32(maphash.String(seed, it.Serial)), n})
+			ca, known := cas[string(s.CA)]
+			if c != nil && !known {
+				if ca, err = s.registration(ctx, c); err != nil {
+					return nil, err
+				}
+				cas[string(s.CA)] = ca
 			}
-			n++
+			for i, it := range s.Items {
+				cert, err := profile.Read(it.DER)
+				if err != nil {
+					continue
+				}
+				if key := maphash.Bytes(seed, cert.SPKI); key%passes == pass {
+					serial, _ := ca.Identifier.Serial(cert, ca.Key)
+					uses = append(uses, use{key, uint32(maphash.String(seed, it.Serial+"\x00"+serial)), uint32(p.first + i)})
+				}
+			}
 		}
 		slices.SortFunc(uses, func(a, b use) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.serial, b.serial)) })
 		for first, end := 0, 0; first < len(uses); first = end {

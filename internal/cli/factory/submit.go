@@ -84,7 +84,7 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	if err != nil {
 		return err
 	}
-	transactions, err := f.Transactions(cmd.Context())
+	transactions, err := f.Transactions(cmd.Context(), session.Client)
 	if err != nil {
 		return err
 	}
