@@ -225,6 +225,9 @@ func redirectsTo(kind string, registered []string, uri string) bool {
 		if err != nil || kind != apps.Native || u.Scheme != "http" || !onDevice(u) {
 			return uri
 		}
+		if uri == "http://"+u.Host {
+			uri += "/" // The two forms are equivalent (RFC 3986, section 6.2.3), and libraries differ.
+		}
 		return strings.Replace(uri, u.Host, strings.TrimSuffix(u.Host, ":"+u.Port()), 1)
 	}
 	return slices.ContainsFunc(registered, func(r string) bool { return withoutPort(r) == withoutPort(uri) })

@@ -35,6 +35,9 @@ func (v visitor) rotate(tokens object) object {
 }
 
 func TestNativeRedirects(t *testing.T) {
+	if !redirectsTo(apps.Native, []string{"http://127.0.0.1/"}, "http://127.0.0.1:8000") {
+		t.Error("an empty path differs from /")
+	}
 	o, alice, _ := setup(t)
 	v := o.public(t, alice, apps.Native, "example.shop.app:/cb", "http://127.0.0.1/cb", "http://[::1]:80/cb", "http://localhost/cb",
 		"https://shop.example/cb")

@@ -3,6 +3,7 @@
 package site
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,7 +60,7 @@ func Publications(app *apps.App) []Publication {
 // parse decodes a file. It requires the member "apps", so that a server's default response withdraws nothing.
 func parse(data []byte) (*File, error) {
 	var f File
-	if json.Unmarshal(data, &f) != nil || f.Apps == nil {
+	if json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &f) != nil || f.Apps == nil { // Editors add byte order marks.
 		return nil, errors.New(`the response is not a JSON object with a list "apps"`)
 	}
 	return &f, nil
