@@ -161,7 +161,13 @@ func (s *Service) revokeForeign(ctx context.Context, devices []foreign.Enrolled)
 		if d == nil || d.Status != ledger.Suspended {
 			ended = append(ended, devices[i])
 		}
-		if d != nil && d.Status == ledger.Good {
+		if d == nil || d.Status == ledger.Revoked { // A node can leave out the newest publication, but not the journal's certificates.
+			party := devicePrefix + hashText(ledger.Device(s.cfg.Operator, ledger.DeviceForeign, devices[i].Name))
+			if _, err := s.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET revoke_for = $3 WHERE party = $1 AND device_key = $2
+				AND state = 'published' AND revoked = 0 AND revoke_for = 0`, party, devices[i].ID, reasonPrivilegeWithdrawn); err != nil {
+				return nil, err
+			}
+		} else if d.Status == ledger.Good {
 			items = append(items, client.Revocation{Leaf: d.Certificates[len(d.Certificates)-1].Leaf, Key: d.Key, Reason: reasonPrivilegeWithdrawn})
 			s.cfg.Logger.Warn("revoking a foreign device", "device", devices[i].Name, "cause", devices[i].Why)
 		}

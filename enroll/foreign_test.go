@@ -1,6 +1,7 @@
 package enroll_test
 
 import (
+	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -96,9 +98,34 @@ func testForeignDevices(f *fixture) {
 	f.stop()
 	f.cfg.Outbound = outbound.Loopback()
 	f.start()
-	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testAnotherCustomer, testVendorCRL, testVendorJoinsLater} {
+	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testAnotherCustomer, testVendorCRL, testVendorJoinsLater,
+		testNodeHidesPublication} {
 		test(f)
 	}
+}
+
+// A forgetfulLedger reports foreign devices as revoked, as a node can by showing only an earlier publication.
+type forgetfulLedger struct{ enroll.Ledger }
+
+func (l forgetfulLedger) Devices(ctx context.Context, ids []ledger.Hash) ([]*client.Device, error) {
+	devices, err := l.Ledger.Devices(ctx, ids)
+	for _, d := range devices {
+		if d != nil && d.Foreign {
+			d.Status, d.Restorable = ledger.Revoked, true
+		}
+	}
+	return devices, err
+}
+
+func testNodeHidesPublication(f *fixture) {
+	root := f.certify(nil, "Hidden CA")
+	check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-hidden", Certificates: [][]byte{root.Raw}, AdmitAll: true}))
+	cert := f.enrolForeign(f.certify(root, "HIDDEN"))
+	f.stop()
+	f.cfg.Ledger = forgetfulLedger{f.cfg.Ledger}
+	f.start()
+	check(f.t, f.Foreign().Remove(f.t.Context(), "foreign-hidden", true))
+	f.awaitRevoked(cert)
 }
 
 func testForeignChains(f *fixture) {
