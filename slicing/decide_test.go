@@ -126,6 +126,7 @@ func TestDecide(t *testing.T) {
 		"session moves to no link":       {nil, message{sessions + "/5/modify", asJSON, `{"altSnssai":{"sst":9}}`}, Refuse, reason.SliceNotLinked},
 		"one ended: modify":              {end(time.Minute, 1), message{sessions + "/5/modify", "", ""}, Refuse, reason.SliceNotLinked},
 		"one ended: modify to release":   {end(time.Minute, 1), message{sessions + "/5/modify", asJSON, `{"requestIndication":"UE_REQ_PDU_SES_REL"}`}, Allow, 0},
+		"one ended: tunnel in a release": {end(time.Minute, 1), message{sessions + "/5/modify", asJSON, `{"requestIndication":"UE_REQ_PDU_SES_REL","vcnTunnelInfo":{}}`}, Refuse, reason.SliceNotLinked},
 		"one ended: data as a release":   {end(time.Minute, 1), message{sessions + "/5/transfer-mo-data", asJSON, `{"requestIndication":"UE_REQ_PDU_SES_REL"}`}, Refuse, reason.SliceNotLinked},
 		"one ended: callback":            {callback(1), message{"/cb/modify", asJSON, `{"statusInfo":{"resourceStatus":"RELEASED"}}`}, Refuse, reason.SliceNotLinked},
 		"draining: released":             {callback(2), message{"/cb", asJSON, `{"statusInfo":{"resourceStatus":"RELEASED"}}`}, Allow, 0},
@@ -189,6 +190,13 @@ func TestDecide(t *testing.T) {
 		if d := Decide(NewView(b.View), &b.peer, r, now); d.Verdict != c.verdict || d.Code != c.code {
 			t.Errorf("%s: %s (%v), want %s (%s)", name, d.Verdict, d.Err(), c.verdict, c.code)
 		}
+	}
+}
+
+func TestRepeatedSlicesAreRecordedOnce(t *testing.T) {
+	r := Request{Slices: []Slice{"2", "1", "2", "1"}}
+	if got := r.Creates("001-001").Slices; len(got) != 2 {
+		t.Errorf("the record has the slices %v", got)
 	}
 }
 

@@ -66,6 +66,12 @@ var (
 	).index()
 )
 
+// releaseMembers are the members of HsmfUpdateData and VsmfUpdateData (3GPP TS 29.502) that a release may have. They set up
+// no tunnel and no QoS flow.
+var releaseMembers = []string{"requestIndication", "cause", "ngApCause", "5gMmCauseValue", "n1smCause", "backOffTimer", "pti",
+	"n1SmInfoFromUe", "unknownN1SmInfo", "n1SmInfoToUe", "qosFlowsRelRequestList", "revokeEbiList", "supportedFeatures", "pei", "servingNetwork",
+	"anType", "ratType", "ueLocation", "addUeLocation", "ueTimeZone", "secondaryRatUsageReport", "secondaryRatUsageInfo"}
+
 type fieldList []field
 
 func fields(read func(*Request, []byte) error, names ...string) (list fieldList) {

@@ -32,7 +32,8 @@ type operation struct {
 }
 
 const (
-	sessionsPath = "/nsmf-pdusession/v1/pdu-sessions"
+	sessionsPath        = "/nsmf-pdusession/v1/pdu-sessions"
+	authenticationsPath = "/nausf-auth/v1/ue-authentications"
 	// delegatedSlice lists the places that must name the slice if an SCP is to discover the receiver.
 	delegatedSlice = "header.snssais header.target-nf-type"
 )
@@ -54,11 +55,11 @@ var operations = []operation{
 
 	{"GET", "/nnssf-nsselection/v2/network-slice-information", Ordinary, "query.slice-info-request-for-pdu-session"}, // 29.531 5.2.2.2: allowedNssaiList
 
-	{"POST", "/nausf-auth/v1/ue-authentications", Ordinary, ""},                         // 29.509 5.2.2.2
-	{"PUT", "/nausf-auth/v1/ue-authentications/*/5g-aka-confirmation", Ordinary, ""},    // 29.509 5.2.2.2
-	{"DELETE", "/nausf-auth/v1/ue-authentications/*/5g-aka-confirmation", Ordinary, ""}, // 29.509 5.2.2.2
-	{"POST", "/nausf-auth/v1/ue-authentications/*/eap-session", Ordinary, ""},           // 29.509 5.2.2.2
-	{"DELETE", "/nausf-auth/v1/ue-authentications/*/eap-session", Ordinary, ""},         // 29.509 5.2.2.2
+	{"POST", authenticationsPath, Creation, ""},                             // 29.509 5.2.2.2
+	{"PUT", authenticationsPath + "/*/5g-aka-confirmation", Use, ""},        // 29.509 5.2.2.2
+	{"DELETE", authenticationsPath + "/*/5g-aka-confirmation", Release, ""}, // 29.509 5.2.2.2
+	{"POST", authenticationsPath + "/*/eap-session", Use, ""},               // 29.509 5.2.2.2
+	{"DELETE", authenticationsPath + "/*/eap-session", Release, ""},         // 29.509 5.2.2.2
 
 	{"GET", "/nudm-sdm/v2/*", Ordinary, ""},                                // 29.503 5.2.2.2: several of the following data sets
 	{"GET", "/nudm-sdm/v2/*/nssai", Ordinary, ""},                          // 29.503 5.2.2.2: singleNssais, keys of additionalSnssaiData

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/reason"
@@ -54,7 +55,7 @@ type Request struct {
 	shared       int      // how often it names only shared functions
 	unsupported  string   // a place that selects slices in a way that the gate cannot follow
 	delegated    bool     // it has discovery headers and no target
-	releasing    bool     // its requestIndication asks for the release of a PDU session
+	releasing    bool     // its requestIndication asks for the release of a PDU session, and it asks for nothing else
 	released     bool     // its statusInfo says that a PDU session has ended
 }
 
@@ -92,6 +93,9 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 	if err := r.parseHeader(h.Header); err != nil {
 		return err
 	}
+	if r.Kind != Unknown && !cleanQuery(h.URL.RawQuery) {
+		return errors.New("the query has a parameter without a value, or a separator inside a value")
+	}
 	if err := r.parseForm("query", h.URL.RawQuery); err != nil {
 		return fmt.Errorf("query: %w", err)
 	}
@@ -108,6 +112,17 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 func cleanPath(p string) bool {
 	odd := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`\;%?#`, r) }
 	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !strings.ContainsFunc(p, odd)
+}
+
+// cleanQuery reports whether every server finds the same parameters in an encoded query. Open5GS decodes a query before
+// it splits it. It also stops at a NUL, at a question mark and at a parameter without a value.
+func cleanQuery(query string) bool {
+	for pair := range strings.SplitSeq(query, "&") {
+		if !strings.Contains(pair, "=") || strings.Contains(pair, "?") || strings.Contains(pair, "%26") || strings.Contains(pair, "%00") {
+			return query == ""
+		}
+	}
+	return true
 }
 
 // checkEncoding refuses a header that leaves it open how to read the body.
@@ -167,6 +182,9 @@ func (r *Request) parseDiscovery(h http.Header) error {
 			continue
 		}
 		r.delegated = h[HeaderTarget] == nil
+		if all := name + "=" + strings.Join(values, ","); strings.Contains(all, "&") || !cleanQuery(all) {
+			return errors.New("a header for delegated discovery has a separator of queries")
+		}
 		f, known := formFields[fold(name)]
 		if !known {
 			continue
@@ -248,7 +266,9 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 	case r.Kind == Handshake:
 		return r.take("body", handshakeFields, members)
 	}
-	return r.take("body", bodyFields, members)
+	err = r.take("body", bodyFields, members)
+	r.releasing = r.releasing && !slices.ContainsFunc(members, func(e element) bool { return !slices.Contains(releaseMembers, e.name) })
+	return err
 }
 
 // parsePatch reads a JSON Patch. It may only prolong a subscription (3GPP TS 29.510 clause 5.2.2.5.6).
@@ -292,7 +312,7 @@ func parseMediaType(text string) (media string, parameters map[string]string, er
 }
 
 func isJSON(media string) bool {
-	return media == "application/json" || strings.HasSuffix(media, "+json")
+	return media == "application/json" || strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json")
 }
 
 // parseMultipart returns a JSON part that is followed by binary parts (3GPP TS 29.500 clause 6.1.2.4).

@@ -4,15 +4,17 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 )
 
-// A Resource is a PDU session, a subscription or a registration that a visited network has created in a home network.
-// Later requests for it name no slice, so the gate records what it belongs to.
+// A Resource is a PDU session, a subscription, a registration or an authentication that a visited network has created in a
+// home network. Later requests for it name no slice, so the gate records what it belongs to.
 type Resource struct {
 	Partner Network `json:"partner"`
 	Slices  []Slice `json:"slices,omitempty"`
 	Session bool    `json:"session,omitempty"` // it is a PDU session
+	Brief   bool    `json:"brief,omitempty"`   // it is an authentication, which the visited network need not release
 }
 
 // Address returns the form of a URL by which resources and callbacks are compared. It has no scheme and no query.
@@ -26,12 +28,13 @@ func Address(u *url.URL) string {
 
 // Creates returns the Resource that a Creation asks for.
 func (r *Request) Creates(partner Network) Resource {
-	return Resource{Partner: partner, Slices: r.Slices, Session: r.Path == sessionsPath}
+	distinct := slices.Compact(slices.Sorted(slices.Values(r.Slices))) // the sender must not choose the size of a record
+	return Resource{Partner: partner, Slices: distinct, Session: r.Path == sessionsPath, Brief: r.Path == authenticationsPath}
 }
 
 // ResourceAddress returns the address of the Resource that a Use or a Release is for.
 func (r *Request) ResourceAddress() string {
-	if r.method == http.MethodPost { // the last segment names the action
+	if r.method == http.MethodPost || strings.HasPrefix(r.Path, authenticationsPath) { // the last segment names the action
 		return path.Dir(Address(&r.URL))
 	}
 	return Address(&r.URL)

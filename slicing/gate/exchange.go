@@ -36,19 +36,20 @@ type exchange struct {
 	observed   bool    // refusals are only logged
 	record     *record // of the resource that the request is for
 
-	answer     *http.Response
-	answerBody []byte
+	answer       *http.Response
+	answerBody   []byte
+	answerMemory *memory // nil if the answer is from the operator's own network
 }
 
-// read parses a request. If it returns nil, it has answered the request. The connection may be nil.
-func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection) *exchange {
+// read parses a request. If it returns nil, it has answered the request. The connection and the memory may be nil.
+func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection, m *memory) *exchange {
 	growStack(0)
 	x := &exchange{gate: g, incoming: h}
 	var err error
-	if x.body, err = readBody(h.Body, h.ContentLength, slicing.MaxBody); err != nil {
-		err = reason.New(reason.SBIMalformed, "the body is incomplete")
-	} else {
+	if x.body, err = m.read(h.Body, h.ContentLength, slicing.MaxBody); err == nil {
 		x.request, err = slicing.ParseRequest(h, x.body)
+	} else if _, refused := reason.CodeOf(err); !refused {
+		err = reason.New(reason.SBIMalformed, "the body is incomplete")
 	}
 	if err != nil {
 		g.report("request", c, err, true)
@@ -100,6 +101,11 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 	if err := x.send(transport, to); err != nil {
 		return err
 	}
+	if r.Outbound && x.leadsElsewhere() {
+		if err := x.refuse("response", reason.New(reason.AnswerWithheld, "it names a location outside the partner's domain")); err != nil {
+			return err
+		}
+	}
 	if err := x.settle(created); err != nil {
 		return err
 	}
@@ -123,9 +129,15 @@ func (x *exchange) decide() (err error) {
 	v, now, tried := g.cfg.Follower.View(), g.daemon.Now(), 0
 	if address := r.CallbackAddress(); address != "" {
 		err = g.records.each(callbackKey(r.Outbound, address), func(found *record) bool {
-			x.record, tried = found, tried+1
-			r.AttachCallback(&found.Resource)
-			return tried < maxCandidates && slicing.Decide(v, peer, r, now).Verdict != slicing.Allow
+			// An SMF that has restarted gives the callbacks of its lost sessions to new ones, perhaps with another partner.
+			if x.record == nil || !x.record.Session || found.Session && found.Created > x.record.Created {
+				x.record = found
+				r.AttachCallback(&found.Resource)
+			}
+			if found.Session || slices.Contains(peer.Networks, found.Partner) { // one partner's subscriptions must not hide another's
+				tried++
+			}
+			return tried < maxCandidates && (x.record.Session || slicing.Decide(v, peer, r, now).Verdict != slicing.Allow)
 		})
 	}
 	if err == nil && !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
@@ -207,11 +219,19 @@ func (x *exchange) send(transport http.RoundTripper, to *url.URL) (err error) {
 		return err
 	}
 	defer x.answer.Body.Close()
-	if x.answerBody, err = readBody(x.answer.Body, x.answer.ContentLength, maxAnswer); len(x.answerBody) > maxAnswer {
+	if x.answerBody, err = x.answerMemory.read(x.answer.Body, x.answer.ContentLength, maxAnswer); len(x.answerBody) > maxAnswer {
 		x.observed = false // the rest is unread
 		return x.refuse("response", reason.New(reason.AnswerWithheld, "it has more than %d bytes", maxAnswer))
 	}
 	return err
+}
+
+// leadsElsewhere reports whether a partner's answer would have the sender repeat or continue its request in another network.
+func (x *exchange) leadsElsewhere() bool {
+	return slices.ContainsFunc(slices.Concat(x.answer.Header["Location"], x.answer.Header[slicing.HeaderTarget]), func(text string) bool {
+		u, err := x.request.URL.Parse(text)
+		return err != nil || u.User != nil || !slices.Contains(x.connection.peer.Networks, slicing.NetworkOf(u.Hostname()))
+	})
 }
 
 func (x *exchange) newRecord() *record {
@@ -239,9 +259,8 @@ func (x *exchange) settle(created *record) (err error) {
 		if x.incoming.Method != http.MethodPut {
 			location, err = r.URL.Parse(x.answer.Header.Get("Location"))
 		}
-		if err != nil || x.incoming.Method != http.MethodPut && location.Path == r.URL.Path ||
-			r.Outbound && !slices.Contains(x.connection.peer.Networks, slicing.NetworkOf(location.Hostname())) {
-			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing, or outside the home network's domain"))
+		if err != nil || x.incoming.Method != http.MethodPut && location.Path == r.URL.Path {
+			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing or malformed"))
 		}
 		err = s.replace(resourceKey(r.Outbound, slicing.Address(location)), nil, created)
 	case x.record == nil || x.record.key == "":

@@ -75,6 +75,7 @@ type Gate struct {
 	mu          sync.Mutex
 	connections map[*connection]struct{}
 	n32c        sync.Map // slicing.Network to the []slicing.Network in the certificate of its last N32-c handshake
+	memory      sync.Map // slicing.Network to the *atomic.Int64 with the bytes that it uses
 }
 
 // A connection is a TLS connection with another operator, in either direction.

@@ -47,8 +47,16 @@ func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls
 	if conn.HandshakeContext(handshake) != nil || conn.ConnectionState().NegotiatedProtocol != "h2" {
 		return
 	}
+	own := g.memoryOf(c.peer.Networks[0])
+	defer own.release()
+	if err := own.hold(connectionMemory); err != nil {
+		g.report("connection", c, err, true)
+		return
+	}
 	server := port.NewServer(http.HandlerFunc(func(w http.ResponseWriter, h *http.Request) {
-		x := g.read(w, h, c)
+		m := &memory{partner: own.partner}
+		defer m.release()
+		x := g.read(w, h, c, m)
 		if x == nil {
 			return
 		}

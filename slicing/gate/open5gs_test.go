@@ -66,7 +66,7 @@ func (p *replay) start() {
 		p.gates[i] = must(o.StartGate(p.t.Context(), p.config))
 	}
 	p.gates[0].SetPartners(map[slicing.PLMN]gate.Partner{p.operators[1].PLMN: {Address: p.gates[1].Inbound, AddressN32F: p.gates[1].Inbound}})
-	p.gates[1].SetPartners(map[slicing.PLMN]gate.Partner{p.operators[0].PLMN: {Address: p.gates[0].Inbound, MaxRecords: 4}})
+	p.gates[1].SetPartners(map[slicing.PLMN]gate.Partner{p.operators[0].PLMN: {Address: p.gates[0].Inbound, MaxRecords: 6}})
 }
 
 func (p *replay) stop() {

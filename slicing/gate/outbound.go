@@ -38,7 +38,7 @@ func (g *Gate) listenOutbound() (err error) {
 }
 
 func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
-	x := g.read(w, h, nil)
+	x := g.read(w, h, nil, nil)
 	if x == nil {
 		return
 	}
@@ -60,6 +60,8 @@ func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
 		err = reason.New(reason.NoRouteToPLMN, "neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with an address")
 		g.report("request", nil, err, true, "outbound", true, "to", r.To.Networks)
 	} else {
+		x.answerMemory = g.memoryOf(to.plmn.Network())
+		defer x.answerMemory.release()
 		err = to.send(x)
 	}
 	for attempt := 1; attempt < 3 && err != nil && unprocessed(err); attempt++ {

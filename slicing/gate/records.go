@@ -21,7 +21,8 @@ import (
 
 const (
 	maxIdle     = 90 * 24 * time.Hour // after which a record without requests is removed
-	sweepPeriod = 6 * time.Hour
+	maxBrief    = time.Hour           // the same for an authentication
+	sweepPeriod = time.Hour
 )
 
 // A key is the letter of a table and the hash of an address, which may name a subscriber. The table 'r' maps the key of
@@ -209,5 +210,8 @@ func (s *records) removeIf(ctx context.Context, prefix key, stale func(*record) 
 
 // sweep removes the records whose release the gate has not seen.
 func (s *records) sweep(ctx context.Context, now time.Time) error {
-	return s.removeIf(ctx, "r", func(r *record) bool { return now.Sub(time.Unix(r.Used, 0)) > maxIdle })
+	return s.removeIf(ctx, "r", func(r *record) bool {
+		idle := now.Sub(time.Unix(r.Used, 0))
+		return idle > maxIdle || r.Brief && idle > maxBrief
+	})
 }
