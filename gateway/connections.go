@@ -41,6 +41,7 @@ func (c *connection) device() string {
 type connections struct {
 	mu     sync.Mutex
 	groups map[string][]*connection // oldest first
+	size   int                      // of all groups
 }
 
 // add adds a connection to a group. If the group is then over its limit, add removes its oldest connection and returns it.
@@ -50,21 +51,45 @@ func (s *connections) add(group string, c *connection, limit int) (oldest *conne
 	if s.groups == nil {
 		s.groups = map[string][]*connection{}
 	}
-	list := append(s.groups[group], c)
-	if len(list) > limit {
+	s.set(group, append(s.groups[group], c))
+	if list := s.groups[group]; len(list) > limit {
 		oldest = list[0]
-		list = slices.Delete(list, 0, 1)
+		s.set(group, slices.Delete(list, 0, 1))
 	}
-	s.groups[group] = list
 	return oldest
+}
+
+// shed removes and returns the oldest connection of the largest group, if the set has more connections than a limit.
+func (s *connections) shed(limit int) (oldest *connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.size <= limit {
+		return nil
+	}
+	var group string
+	var largest []*connection
+	for name, list := range s.groups {
+		if len(list) > len(largest) {
+			group, largest = name, list
+		}
+	}
+	oldest = largest[0]
+	s.set(group, slices.Delete(largest, 0, 1))
+	return oldest
+}
+
+// set replaces a group. The caller must hold s.mu.
+func (s *connections) set(group string, list []*connection) {
+	s.size += len(list) - len(s.groups[group])
+	if s.groups[group] = list; len(list) == 0 {
+		delete(s.groups, group)
+	}
 }
 
 func (s *connections) remove(group string, c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.groups[group] = slices.DeleteFunc(s.groups[group], func(o *connection) bool { return o == c }); len(s.groups[group]) == 0 {
-		delete(s.groups, group)
-	}
+	s.set(group, slices.DeleteFunc(s.groups[group], func(o *connection) bool { return o == c }))
 }
 
 func (s *connections) all() (out []*connection) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"runtime/debug"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
@@ -22,8 +24,8 @@ const (
 	handshakeTimeout  = 10 * time.Second       // with the peer, and again for connecting to the backend
 	alertTime         = 500 * time.Millisecond // for a refused peer to read the TLS alert
 	maxHandshakeBytes = 32 << 10               // that a peer may send before it is authenticated
-	// maxHandshakes limits the handshakes in progress. A further one ends the oldest, so that silent connections cannot
-	// use up the listener's limit.
+	// maxHandshakes limits the handshakes in progress. A further one ends the oldest of the address that has the most, so
+	// that a flood can neither use up the listener's limit nor displace a slow device.
 	maxHandshakes = 4096
 	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
 	recheckInterval = 500 * time.Millisecond
@@ -34,8 +36,8 @@ const (
 type tlsProxy struct {
 	g          *Gateway
 	cfg        TLSProxyConfig
-	ca         *backendCA // nil unless cfg.BackendTLS is set
-	handshakes connections
+	ca         *backendCA  // nil unless cfg.BackendTLS is set
+	handshakes connections // grouped by address
 	open       connections // grouped by device
 }
 
@@ -102,10 +104,12 @@ func onOwnStack[T any](f func() (T, error)) (v T, err error) {
 
 // handshake authenticates the peer, and fills in the connection's certificate.
 func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (*tls.Conn, error) {
-	if oldest := p.handshakes.add("", c, maxHandshakes); oldest != nil {
-		oldest.end(reason.New(reason.PeerHandshakeFailed, "it is the oldest of %d handshakes in progress", maxHandshakes))
+	client := share.Client(raw.RemoteAddr().String())
+	p.handshakes.add(client, c, math.MaxInt)
+	defer p.handshakes.remove(client, c)
+	if oldest := p.handshakes.shed(maxHandshakes); oldest != nil {
+		oldest.end(reason.New(reason.PeerHandshakeFailed, "its address has the most of %d handshakes in progress", maxHandshakes))
 	}
-	defer p.handshakes.remove("", c)
 	config := p.g.TLSConfig()
 	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the key.
 	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN

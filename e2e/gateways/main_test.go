@@ -57,7 +57,7 @@ enrol() {
 
 # install_files puts the files that a gateway's administrator provides where the recipes expect them.
 install_files() {
-	mkdir -p etc/quorate/tls run/quorate-gateway
+	mkdir -p etc/quorate/tls run/quorate-gateway run/quorate-backend
 	cp $QUORATE_POLICY etc/quorate/policy
 	curl -fsS $OP_ONE_HTTP/ca/chain.pem > etc/quorate/op-one-chain.pem
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1,DNS:localhost \
@@ -150,6 +150,9 @@ func (s *site) application() {
 		}
 		if r.Header.Get("X_Quorate_DID")+r.Header.Get("X.Quorate.DID") != "" {
 			fmt.Fprint(w, " and a forged header")
+		}
+		if upgrade := r.Header.Values("Upgrade"); upgrade != nil {
+			fmt.Fprint(w, " upgrade ", upgrade)
 		}
 		if r.URL.Path == "/stream" {
 			w.(http.Flusher).Flush()

@@ -53,6 +53,18 @@ const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl
 		-H 'X-Quorate-DID: forged' -H 'X_Quorate_DID: forged' -H 'X.Quorate.DID: forged' \
 		-H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://localhost:$PORT/`
 
+// checkUpgrades checks that a device can ask the application for a WebSocket, but not for a tunnel with headers of its own.
+func (s *site) checkUpgrades() {
+	s.t.Helper()
+	script := client{script: curl + ` --http1.1 -H 'Connection: Upgrade, HTTP2-Settings' -H 'HTTP2-Settings: AAMAAABk' `}.as("GOOD")
+	s.expect(script+`-H 'Upgrade: websocket'`, `upgrade \[websocket\] ok$`)
+	for _, headers := range []string{`-H 'Upgrade: h2c'`, `-H 'Upgrade: websocket, H2C'`, `-H 'Upgrade: h2c' -H 'Upgrade: websocket'`} {
+		if out := s.run(script + headers); strings.Contains(strings.ToLower(out), "h2c") {
+			s.t.Errorf("with %s, the application answers %s", headers, out)
+		}
+	}
+}
+
 func TestNginxForwardAuth(t *testing.T) {
 	s := newOperatorSite(t, "nginx")
 	s.gateway("nginx-forward-auth")
@@ -99,6 +111,7 @@ func (s *site) checkForwardAuth() {
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
 	s.expect("CERT=\n"+curl, `^curl: .* failed$`)
 	s.expect(c.as("GOOD")+` --http1.1 -H 'Connection: X-Quorate-DID, X-Quorate-Vendor, X-Quorate-Serial'`, c.admitted)
+	s.checkUpgrades()
 	s.checkDevices(c)
 }
 

@@ -131,6 +131,7 @@ func TestNginxStreams(t *testing.T) {
 
 	c := client{script: curl, refused: `alert bad certificate`}
 	s.eventually(c.as("GOOD"), `^welcome \[`+didOf("GOOD")+`\] \[acme-cells\] \[ACME-GOOD\] \[\] ok$`)
+	s.checkUpgrades()
 	for _, script := range []string{c.as("NEAR"), c.as("CLAIMS"), c.selfIssued("GOOD")} {
 		s.expect(script, c.refused)
 	}

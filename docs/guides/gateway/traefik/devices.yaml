@@ -25,7 +25,17 @@ http:
       tls: {}
       middlewares: [client-certificate, quorate]
       service: application
+    # After an upgrade to h2c, a client could send identity headers of its own. It may therefore ask only for a WebSocket.
+    upgrades:
+      rule: PathPrefix(`/`) && HeaderRegexp(`Upgrade`, `.`)
+      tls: {}
+      middlewares: [client-certificate, quorate, only-websocket]
+      service: application
   middlewares:
+    only-websocket:
+      headers:
+        customRequestHeaders:
+          Upgrade: websocket
     client-certificate:
       passTLSClientCert:
         pem: true
