@@ -39,7 +39,7 @@ var (
 	).index()
 	// handshakeFields come from TS 29.573.
 	handshakeFields = slices.Concat(
-		fields(readFromName, "sender"),
+		fields(readSender, "sender"),
 		fields(readOffered, "plmnIdList"),
 		fields(readTo, "targetPlmnId"),
 		fields(readCapabilities, "supportedSecCapabilityList"),
@@ -236,6 +236,14 @@ func readFromName(r *Request, value []byte) error {
 	name, err := parseString(value)
 	r.From.Networks = append(r.From.Networks, NetworkOf(strings.TrimPrefix(name, "5G:")))
 	return err
+}
+
+func readSender(r *Request, value []byte) error {
+	r.Sender, _ = parseString(value) // readFromName reports the error
+	if len(r.Sender) > 253 {
+		return errors.New("it is too long for a host name")
+	}
+	return readFromName(r, value)
 }
 
 func readPLMNSlices(r *Request, value []byte) error {

@@ -39,6 +39,7 @@ type Request struct {
 	URL url.URL // where the request ends up: the target's host, Prefix, Path and the query
 
 	From, To    Claims   // about the sender's and the receiver's network
+	Sender      string   // the name of the sending SEPP in N32-c
 	Offered     []PLMN   // the PLMNs that the sender represents in N32-c
 	Slices      []Slice  // named in the query, the body or the headers of delegated discovery
 	TokenSlices []Slice  // named in the access token

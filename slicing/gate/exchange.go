@@ -152,6 +152,9 @@ func (x *exchange) decide() (err error) {
 	if d.Verdict == slicing.Allow && !g.matchesN32c(peer, r) {
 		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.WrongPLMN, Detail: "the certificate names a PLMN that the one of N32-c did not"}
 	}
+	if d.Verdict == slicing.Allow && !r.Outbound && r.Sender != "" && !g.admitsSender(r.Sender) {
+		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.TooManyResources, Detail: "the partner has used too many names for its SEPPs"}
+	}
 	if x.decision = d; d.Verdict == slicing.Allow {
 		g.decisions.WithLabelValues("request", "accepted").Inc()
 		return nil

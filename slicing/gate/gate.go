@@ -37,6 +37,7 @@ const (
 	stopGrace        = 5 * time.Second // the same, when the gate stops
 	maxHeader        = 64 << 10
 	maxStreams       = 128 // on one connection; each may hold a body of slicing.MaxBody
+	maxSenders       = 8   // names of one partner's SEPPs
 )
 
 // Config configures a Gate.
@@ -74,8 +75,9 @@ type Gate struct {
 
 	mu          sync.Mutex
 	connections map[*connection]struct{}
-	n32c        sync.Map // slicing.Network to the []slicing.Network in the certificate of its last N32-c handshake
-	memory      sync.Map // slicing.Network to the *atomic.Int64 with the bytes that it uses
+	senders     map[slicing.Network][]string // the names that each partner has given its SEPPs in N32-c
+	n32c        sync.Map                     // slicing.Network to the []slicing.Network in the certificate of its last N32-c handshake
+	memory      sync.Map                     // slicing.Network to the *atomic.Int64 with the bytes that it uses
 }
 
 // A connection is a TLS connection with another operator, in either direction.
@@ -101,7 +103,7 @@ func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the records of sessions: %w", err)
 	}
-	g := &Gate{daemon: d, cfg: cfg, records: records, connections: map[*connection]struct{}{}}
+	g := &Gate{daemon: d, cfg: cfg, records: records, connections: map[*connection]struct{}{}, senders: map[slicing.Network][]string{}}
 	g.upstream = &http.Transport{Protocols: http2Only(), DisableCompression: true,
 		TLSHandshakeTimeout: handshakeTimeout, DialContext: dialer().DialContext, HTTP2: pings(),
 		TLSClientConfig: &tls.Config{RootCAs: cfg.Inside, GetClientCertificate: g.clientCertificate}}
@@ -179,6 +181,18 @@ func (g *Gate) matchesN32c(peer *slicing.Peer, r *slicing.Request) bool {
 		}
 	}
 	return true
+}
+
+// admitsSender reports whether a partner may use a name for its SEPP. The operator's SEPP keeps a context for each name,
+// and Open5GS aborts when it has 64.
+func (g *Gate) admitsSender(name string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n := slicing.NetworkOf(name)
+	if len(g.senders[n]) < maxSenders && !slices.Contains(g.senders[n], name) {
+		g.senders[n] = append(g.senders[n], name)
+	}
+	return slices.Contains(g.senders[n], name)
 }
 
 // report logs and counts a refusal. The connection may be nil.

@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -28,5 +29,18 @@ func TestOnePartnerCannotUseAllMemory(t *testing.T) {
 	first.release()
 	if _, err := read("a"); err != nil {
 		t.Errorf("after a request has ended, the partner got %v", err)
+	}
+}
+
+func TestOnePartnerCannotFillTheSEPP(t *testing.T) {
+	g := &Gate{senders: map[slicing.Network][]string{}}
+	admits := func(i int, n slicing.Network) bool { return g.admitsSender(fmt.Sprint("sepp", i, ".", n.Domain())) }
+	for i := range maxSenders + 1 {
+		if admits(i, "001-001") != (i < maxSenders) {
+			t.Errorf("the decision on the name %d is wrong", i)
+		}
+	}
+	if !admits(0, "001-001") || !admits(0, "001-003") {
+		t.Error("a known name or another partner is refused")
 	}
 }
