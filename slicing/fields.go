@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -27,6 +28,8 @@ var (
 		fields(readGUAMI, "guami"),
 		fields(readCallback, "vsmfPduSessionUri", "ismfPduSessionUri", "callbackReference", "deregCallbackUri",
 			"pcscfRestorationCallbackUri", "dataRestorationCallbackUri", "reauthNotifyCallbackUri", "nfStatusNotificationUri"),
+		fields(readSUPI, "supi"),
+		fields(readSessionID, "pduSessionId"),
 		fields(readIndication, "requestIndication"),
 		fields(readStatus, "statusInfo"),
 		fields(readContextFilter, "ueConSmfDataSubFilter"),
@@ -116,6 +119,18 @@ func readFrom(r *Request, value []byte) error    { return appendEach(&r.From.PLM
 func readTo(r *Request, value []byte) error      { return appendEach(&r.To.PLMNs, value, plmnOf) }
 func readOffered(r *Request, value []byte) error { return appendEach(&r.Offered, value, plmnOf) }
 func readSlices(r *Request, value []byte) error  { return appendEach(&r.Slices, value, sliceOf) }
+
+func readSUPI(r *Request, value []byte) (err error) {
+	r.supi, err = parseString(value)
+	return err
+}
+
+func readSessionID(r *Request, value []byte) (err error) {
+	if r.sessionID, err = strconv.ParseUint(string(value), 10, 8); err != nil {
+		return errors.New("it is not a number from 0 to 255")
+	}
+	return nil
+}
 
 func readSlice(r *Request, value []byte) error {
 	slice, err := sliceOf(value)

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"net/url"
 	"path"
 	"regexp"
 	"slices"
@@ -25,6 +27,8 @@ var (
 	// These members tell of other slices in a way that cannot be attributed. They are always removed.
 	opaque = []string{"wildcardSd", "sdRanges", "nsiList", "nrfInfo", "nfInstanceList", "numNfInstComplete", "searchId",
 		"ladnServiceAreas", "sharedDnnConfigurations", "origValue"}
+	// These members, in lower case, say where a function is reached.
+	hosts = []string{"fqdn", "interplmnfqdn", "apiprefix", "href", "nfinstanceuri", "nrfid", "nrfnfmgturi", "nrfaccesstokenuri"}
 	// A change at such a JSON pointer cannot be attributed, because it selects its slice by a position or a key.
 	insideSlice = regexp.MustCompile(`/[0-9]+(-[0-9A-Fa-f]{6})?(/|$)|/(sst|sd)$|/(smfInfoList|upfInfoList|nfServiceList)/`)
 )
@@ -32,7 +36,10 @@ var (
 // Filter returns the body of an answer or a callback without what it says about slices that are not linked. It also
 // removes load reports about slices from the header (3GPP TS 29.500 clauses 5.2.3.2.9 and 5.2.3.2.10). It fails if it
 // cannot read the body, or if the whole body is about such slices.
-func Filter(h http.Header, body []byte, linked func(Slice) bool) ([]byte, error) {
+//
+// If a partner wrote the body as a home network, home has its networks. Filter then also removes the functions that
+// claim to be in any other, so that the visited NRF does not cache them.
+func Filter(h http.Header, body []byte, home []Network, linked func(Slice) bool) ([]byte, error) {
 	for _, name := range []string{"3gpp-Sbi-Oci", "3gpp-Sbi-Lci"} {
 		if slices.ContainsFunc(h[name], func(value string) bool { return strings.Contains(strings.ToUpper(value), "NSSAI") }) {
 			delete(h, name)
@@ -48,13 +55,18 @@ func Filter(h http.Header, body []byte, linked func(Slice) bool) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
+	if home != nil { // The receiver must read the members that the filter reads.
+		if _, err := parseJSON(document); err != nil {
+			return nil, err
+		}
+	}
 	var value any
 	decoder := json.NewDecoder(bytes.NewReader(document))
 	decoder.UseNumber()
 	if decoder.Decode(&value) != nil || len(bytes.TrimSpace(document[decoder.InputOffset():])) > 0 {
 		return nil, errors.New("the JSON is malformed")
 	}
-	f := filter{linked: linked}
+	f := filter{linked: linked, home: home}
 	if value, _ = f.prune("", value); value == nil {
 		return nil, errors.New("it is about a slice without a link")
 	}
@@ -67,6 +79,7 @@ func Filter(h http.Header, body []byte, linked func(Slice) bool) ([]byte, error)
 
 type filter struct {
 	linked  func(Slice) bool
+	home    []Network
 	changed bool
 }
 
@@ -79,7 +92,7 @@ func (f *filter) prune(name string, value any) (_ any, keep bool) {
 	case []any:
 		kept := v[:0]
 		for _, item := range v {
-			if item, keep := f.prune("", item); keep {
+			if item, keep := f.prune("", item); keep && !f.foreignPLMN(name, item) {
 				kept = append(kept, item)
 			}
 		}
@@ -121,8 +134,10 @@ func (f *filter) object(name string, object map[string]any) (_ any, keep bool) {
 			object[member], keep = f.prune(as, value)
 		}
 		switch {
+		case f.foreignHost(as, value):
+			return nil, false
 		case keep || slices.Contains(mandatory, member):
-		case slices.Contains(defining, member):
+		case slices.Contains(defining, member) || fold(as) == "plmnlist":
 			return nil, false
 		default:
 			delete(object, member)
@@ -136,4 +151,25 @@ func (f *filter) object(name string, object map[string]any) (_ any, keep bool) {
 func (f *filter) names(text string) bool {
 	slice, err := ParseSlice(text)
 	return err == nil && f.linked(slice)
+}
+
+// foreignHost reports whether a member places a function in a 3GPP domain that is not the home network's.
+func (f *filter) foreignHost(member string, value any) bool {
+	host, _ := value.(string)
+	if f.home == nil || !strings.Contains(strings.ToLower(host), "3gppnetwork") || !slices.Contains(hosts, fold(member)) {
+		return false
+	}
+	if u, err := url.Parse(host); err == nil && u.Host != "" && u.User == nil {
+		host = u.Hostname()
+	}
+	return !slices.Contains(f.home, NetworkOf(host))
+}
+
+// foreignPLMN reports whether an item of a list says that a function belongs to another network than the home network.
+func (f *filter) foreignPLMN(list string, item any) bool {
+	if f.home == nil || fold(list) != "plmnlist" {
+		return false
+	}
+	object, _ := item.(map[string]any)
+	return !slices.Contains(f.home, PLMN(fmt.Sprint(object["mcc"], "-", object["mnc"])).Network())
 }

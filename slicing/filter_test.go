@@ -41,14 +41,18 @@ func TestFilter(t *testing.T) {
 	parts := func(root string) string { return strings.Replace(rootPart, video, root, 1) + nasPart + "--b--\r\n" }
 	for name, c := range filtered {
 		for contentType, wrap := range map[string]func(string) string{"application/json": strings.Clone, "multipart/related; boundary=b": parts} {
-			got, err := Filter(http.Header{"Content-Type": {contentType}}, []byte(wrap(slicesIn(c.body))), onlyOne)
+			got, err := Filter(http.Header{"Content-Type": {contentType}}, []byte(wrap(slicesIn(c.body))), nil, onlyOne)
 			if (err != nil) != (c.want == "") || err == nil && string(got) != wrap(slicesIn(c.want)) {
 				t.Errorf("%s, as %s: got %s and the error %v", name, contentType, got, err)
 			}
 		}
 	}
+	twice := []byte(`{"fqdn":"a.5gc.mnc001.mcc001.3gppnetwork.org","fqdn":"b"}`)
+	if _, err := Filter(http.Header{"Content-Type": {"application/json"}}, twice, []Network{"001-002"}, onlyOne); err == nil {
+		t.Error("a partner has hidden a host behind a repeated member")
+	}
 	h := http.Header{"Content-Type": {"application/json"}, "Content-Encoding": {"gzip"}, "3gpp-Sbi-Lci": {"Load-Metric: 25%; S-NSSAI: 2"}}
-	if _, err := Filter(h, []byte("{}"), onlyOne); err == nil || h["3gpp-Sbi-Lci"] != nil {
+	if _, err := Filter(h, []byte("{}"), nil, onlyOne); err == nil || h["3gpp-Sbi-Lci"] != nil {
 		t.Errorf("a compressed answer gave the error %v and the header %v", err, h)
 	}
 }
@@ -60,11 +64,11 @@ func FuzzFilter(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		h := http.Header{"Content-Type": {"application/json"}}
-		once, err := Filter(h, body, onlyOne)
+		once, err := Filter(h, body, nil, onlyOne)
 		if err != nil {
 			return
 		}
-		if twice, err := Filter(h, once, onlyOne); err != nil || !bytes.Equal(once, twice) {
+		if twice, err := Filter(h, once, nil, onlyOne); err != nil || !bytes.Equal(once, twice) {
 			t.Errorf("the first pass left %s, and the second %s (%v)", once, twice, err)
 		}
 	})

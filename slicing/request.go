@@ -52,6 +52,8 @@ type Request struct {
 	method       string
 	operation    operation
 	capabilities []string
+	supi         string
+	sessionID    uint64
 	attributed   []string // the places that name a slice or a shared function, such as "body.sNssai"
 	shared       int      // how often it names only shared functions
 	unsupported  string   // a place that selects slices in a way that the gate cannot follow

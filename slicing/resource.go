@@ -1,6 +1,7 @@
 package slicing
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"path"
@@ -30,6 +31,15 @@ func Address(u *url.URL) string {
 func (r *Request) Creates(partner Network) Resource {
 	distinct := slices.Compact(slices.Sorted(slices.Values(r.Slices))) // the sender must not choose the size of a record
 	return Resource{Partner: partner, Slices: distinct, Session: r.Path == sessionsPath, Brief: r.Path == authenticationsPath}
+}
+
+// SessionName returns the subscriber and the id of the PDU session that the request creates, or "". An SMF drops the
+// session that had the same name before (3GPP TS 29.502 clause 5.2.2.7.1).
+func (r *Request) SessionName() string {
+	if r.Path != sessionsPath || r.supi == "" {
+		return ""
+	}
+	return fmt.Sprint(r.supi, " ", r.sessionID)
 }
 
 // ResourceAddress returns the address of the Resource that a Use or a Release is for.

@@ -2,6 +2,7 @@ package gate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -98,7 +99,11 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 			return err
 		}
 	}
-	if err := x.send(transport, to); err != nil {
+	err = x.send(transport, to)
+	if created != nil && created.Name != nil {
+		err = cmp.Or(x.closeReplaced(created, err == nil && x.answer.StatusCode/100 == 2), err)
+	}
+	if err != nil {
 		return err
 	}
 	if r.Outbound && x.leadsElsewhere() {
@@ -141,7 +146,7 @@ func (x *exchange) decide() (err error) {
 		})
 	}
 	if err == nil && !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
-		if x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress())); x.record != nil {
+		if x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress())); x.record != nil && !x.record.Replaced {
 			r.Resource = &x.record.Resource
 		}
 	}
@@ -181,14 +186,18 @@ func (x *exchange) filter(subject string, code reason.Code, h http.Header, body 
 		h = h.Clone()
 	}
 	linked := x.gate.cfg.Follower.View().Linked(x.decision.Link, x.gate.daemon.Now())
-	filtered, err := slicing.Filter(h, body, func(s slicing.Slice) bool {
+	var home []slicing.Network
+	if r := x.request; r.Outbound && !r.Callback && subject == "response" || !r.Outbound && r.Callback && subject == "request" {
+		home = x.connection.peer.Networks // The partner has written this body as the home network.
+	}
+	filtered, err := slicing.Filter(h, body, home, func(s slicing.Slice) bool {
 		return linked(s) || x.record != nil && x.record.Session && slices.Contains(x.record.Slices, s)
 	})
 	if err != nil {
 		return body, x.refuse(subject, reason.New(code, "%v", err))
 	}
 	if x.observed && !bytes.Equal(filtered, body) {
-		return body, x.refuse(subject, reason.New(code, "it names a slice without a link, which the gate would remove"))
+		return body, x.refuse(subject, reason.New(code, "it names a slice without a link or another network, which the gate would remove"))
 	}
 	return filtered, nil
 }
@@ -242,7 +251,26 @@ func (x *exchange) newRecord() *record {
 	if x.decision.Partner != "" {
 		owner = x.decision.Partner.Network()
 	}
-	return &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), Created: now.UnixNano(), Used: now.Unix()}
+	r := &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), Created: now.UnixNano(), Used: now.Unix()}
+	if name := x.request.SessionName(); name != "" && !x.request.Outbound {
+		r.Name = []byte(keyOf("n", false, name))
+	}
+	return r
+}
+
+// closeReplaced closes the way to the sessions that had a new session's name. The SMF may have dropped them silently, even
+// if it then failed, and may give their addresses to anybody. Only a success closes another partner's session.
+func (x *exchange) closeReplaced(created *record, succeeded bool) (err error) {
+	s := x.gate.records
+	errEach := s.each(key(created.Name), func(old *record) bool {
+		if succeeded || old.Partner == created.Partner {
+			next := *old
+			next.Name, next.Replaced, next.Brief, next.Used = nil, true, true, created.Used
+			err = errors.Join(s.replace(old.key, old, &next), s.sync())
+		}
+		return err == nil
+	})
+	return x.broken(errors.Join(err, errEach))
 }
 
 func (x *exchange) callbacks() (keys [][]byte) {

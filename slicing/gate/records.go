@@ -27,6 +27,7 @@ const (
 
 // A key is the letter of a table and the hash of an address, which may name a subscriber. The table 'r' maps the key of
 // a resource to its record. In the table 'c', the key of each callback is followed by the key of its resource.
+// The table 'n' does the same for the names of sessions.
 type key string
 
 // resourceKey takes the direction of the request that created the resource.
@@ -46,10 +47,20 @@ func keyOf(table string, outbound bool, address string) key {
 type record struct {
 	slicing.Resource
 	Callbacks [][]byte `json:"callbacks,omitempty"` // their keys
+	Name      []byte   `json:"name,omitempty"`      // the key of a session's slicing.Request.SessionName
+	Replaced  bool     `json:"replaced,omitempty"`  // the SMF has dropped the session; only its callbacks still pass
 	Created   int64    `json:"created"`             // Unix nanoseconds; a producer may use an address again
 	Used      int64    `json:"used"`                // Unix seconds, to within a day
 
 	key key // empty until the producer has answered
+}
+
+// indexes returns the keys under which each finds the record.
+func (r *record) indexes() [][]byte {
+	if r.Name == nil {
+		return r.Callbacks
+	}
+	return append(slices.Clip(r.Callbacks), r.Name)
 }
 
 // records holds the resources that partners have created here, and those that the operator has created there.
@@ -103,7 +114,7 @@ func (s *records) get(k key) (*record, error) {
 	return r, json.Unmarshal(value, r)
 }
 
-// each calls visit until it returns false: for all records if the prefix is "r", or else for those of a callback.
+// each calls visit until it returns false: for all records if the prefix is "r", or else for those of a callback or a name.
 func (s *records) each(prefix key, visit func(*record) bool) error {
 	s.mu.Lock()
 	pending := s.pending[prefix]
@@ -172,13 +183,13 @@ func (s *records) replace(k key, expected, next *record) (err error) {
 	defer b.Close()
 	if old != nil {
 		_ = b.Delete([]byte(k), nil)
-		for _, callback := range old.Callbacks {
+		for _, callback := range old.indexes() {
 			_ = b.Delete(slices.Concat(callback, []byte(k)), nil)
 		}
 	}
 	if next != nil {
 		_ = b.Set([]byte(k), value, nil)
-		for _, callback := range next.Callbacks {
+		for _, callback := range next.indexes() {
 			_ = b.Set(slices.Concat(callback, []byte(k)), nil, nil)
 		}
 	}

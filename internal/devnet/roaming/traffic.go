@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -107,9 +108,10 @@ func NewSession(slice slicing.Slice) Session {
 	}
 }
 
-// Post sends the request to a URL. It returns the status, and the cause if the answer is a refusal.
+// Post sends the request to a URL, for a random subscriber. It returns the status, and the cause if the answer is a refusal.
 func (s Session) Post(ctx context.Context, transport http.RoundTripper, url string) (status int, cause string, err error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(s.Body))
+	own := strings.Replace(s.Body, "imsi-001020000000001", fmt.Sprintf("imsi-00102%010d", rand.Int64N(1e10)), 1)
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(own))
 	if err != nil {
 		return 0, "", err
 	}
