@@ -45,7 +45,7 @@ type tlsProxy struct {
 // memory then belongs to idle connections, and Go's default would double that. Call it if the gateway has its own process.
 func (c *Config) TuneMemory() {
 	if len(c.TLSProxies) > 0 && os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(40)
+		debug.SetGCPercent(25)
 	}
 }
 

@@ -30,7 +30,7 @@ const (
 // create returns a script that asks for a session in a slice, with the certificate of that name.
 func create(name string, slice slicing.Slice) string {
 	s := roaming.NewSession(slice)
-	return fmt.Sprintf("post %s %s '%s' -H 'Authorization: Bearer %s'", name, roaming.SessionsPath, s.Body, s.Token)
+	return fmt.Sprintf("post %s %s '%s' -H 'Authorization: Bearer %s'", name, roaming.SessionsPath, s.RandomBody(), s.Token)
 }
 
 // TestAcceptance runs its cases in order on one consortium. Each builds on the links that the earlier ones leave.

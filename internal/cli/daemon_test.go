@@ -34,7 +34,7 @@ func TestRunDaemon(t *testing.T) {
 		{`: "policy"`, `: "missing"`, "missing", ExitUsage},
 		{`: "policy"`, `: "expired"`, "quorate policy fetch", ExitUsage},
 		{"http://node", "node", "not the URL of a node", ExitUsage},
-		{`"hook"`, `"tls": {"certificate": "missing", "key": "missing"}, "hook"`, "tls: ", ExitUsage},
+		{`"hook"`, `"tls": {"certificate": "missing", "key": "missing"}, "tls_proxies": [{"listen": ":8883", "backend": "127.0.0.1:1883"}], "hook"`, "tls: ", ExitUsage},
 	} {
 		if code, out := run(strings.Replace(good, c.old, c.new, 1), "--check"); code != c.code || !strings.Contains(out, c.want) {
 			t.Errorf("--check with %q: exit code %d, output %q", c.new, code, out)

@@ -54,6 +54,7 @@ func (x *operatorChain) accepted(body []byte, signers string) uint64 {
 func (x *operatorChain) answered(want reason.Code, body []byte, signers string) uint64 {
 	x.t.Helper()
 	v := x.one(body, strings.Fields(signers)...)
+	covered[v.Code] = true
 	if v.Code != want {
 		x.t.Fatalf("signed by %s: %s, want %s", signers, v.Code, want)
 	}

@@ -108,10 +108,14 @@ func NewSession(slice slicing.Slice) Session {
 	}
 }
 
+// RandomBody returns the body for a random subscriber, so that the session does not replace an earlier one.
+func (s Session) RandomBody() string {
+	return strings.Replace(s.Body, "imsi-001020000000001", fmt.Sprintf("imsi-00102%010d", rand.Int64N(1e10)), 1)
+}
+
 // Post sends the request to a URL, for a random subscriber. It returns the status, and the cause if the answer is a refusal.
 func (s Session) Post(ctx context.Context, transport http.RoundTripper, url string) (status int, cause string, err error) {
-	own := strings.Replace(s.Body, "imsi-001020000000001", fmt.Sprintf("imsi-00102%010d", rand.Int64N(1e10)), 1)
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(own))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(s.RandomBody()))
 	if err != nil {
 		return 0, "", err
 	}
