@@ -18,7 +18,7 @@ var ownClients = map[string][]string{
 	"it is the shared client":             {"internal/outbound"},
 	"it probes the daemon's own listener": {"internal/daemon/readiness.go"},
 	"the user names the nodes": {"ledger/client", "ledger/audit", "verify/online", "identity/did/client.go",
-		"internal/cli/remote.go", "internal/service/service.go"},
+		"internal/service/service.go"},
 	"the user names the service":                                                    {"identity/oidc/phone", "internal/service/admin"},
 	"the configuration names the CRL servers and the routes":                        {"gateway/gateway.go", "slicing/gate"},
 	"a quorum approves the members' addresses, and the port admits only their keys": {"ledger/peer"},

@@ -2,6 +2,7 @@ package oidc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -12,6 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -74,9 +76,27 @@ func (p *Provider) RotateApp(ctx context.Context, rotation Rotation) (*Client, e
 	brief, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := apps.Rotate(brief, p.cfg.Ledger, rotation.ID, record.Rotations); err != nil {
-		p.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it", "app", rotation.ID, "error", err)
+		p.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it until a retry succeeds", "app", rotation.ID, "error", err)
 	}
 	return p.describeClient(ctx, rotation.ID, record, secret)
+}
+
+// recordRotations writes to the ledger the rotations that it lacks, because the nodes were down when they happened.
+func (p *Provider) recordRotations(ctx context.Context) error {
+	ids, failed := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
+	for _, id := range ids {
+		record, err := p.registered(ctx, id)
+		if err == nil {
+			var app *apps.App
+			if app, err = apps.Lookup(p.cfg.Ledger, id); err == nil && app.Rotations < record.Rotations {
+				err = apps.Rotate(ctx, p.cfg.Ledger, id, record.Rotations)
+			}
+		}
+		if !is(err, reason.UnknownApp) {
+			failed = cmp.Or(failed, err)
+		}
+	}
+	return failed
 }
 
 func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, err error) {

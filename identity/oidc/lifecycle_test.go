@@ -152,3 +152,20 @@ func TestPhoneSignsWhatItShows(t *testing.T) {
 		}
 	}
 }
+
+func TestRotationDuringAnOutageSurvivesARestore(t *testing.T) {
+	w := newWorld(t)
+	o := w.operator("op-one")
+	ctx, id := t.Context(), o.register(Registration{}).ID
+	backup := must(o.registered(ctx, id)).stored
+	w.ledger.SetDown(true)
+	must(o.RotateApp(ctx, Rotation{ID: id}))
+	w.ledger.SetDown(false)
+	if err := o.recordRotations(ctx); err != nil {
+		t.Fatal(err)
+	}
+	must(o.cfg.DB.Exec(`UPDATE oidc_clients SET data = $1`, backup))
+	if must(o.registered(ctx, id)).SecretHash != nil {
+		t.Error("the restore has brought back the replaced secret")
+	}
+}

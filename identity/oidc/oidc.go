@@ -184,6 +184,9 @@ func (p *Provider) Run(ctx context.Context) {
 	var sites sync.WaitGroup // Slow sites must not delay the other work.
 	defer sites.Wait()
 	sites.Go(func() { daemon.Every(ctx, p.cfg.Logger, "check the sites of apps", time.Minute, p.sites.Maintain) })
+	sites.Go(func() {
+		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.recordRotations)
+	})
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)

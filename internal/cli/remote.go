@@ -149,7 +149,7 @@ func FetchPage(ctx context.Context, node, path string, most int64) (data []byte,
 	if err != nil {
 		return nil, 0, fmt.Errorf("%q is not the URL of a node", client.RedactURL(node))
 	}
-	resp, err := outbound.WithoutRedirects(http.DefaultClient).Do(req)
+	resp, err := outbound.Named().Do(req)
 	if err != nil {
 		return nil, 0, err
 	}
