@@ -51,6 +51,7 @@ var ranges = []Range{
 	{1640, 1659, "Backups of a node, and lost quorums", "See docs/guides/member/backups.md.", restoration},
 	{1660, 1679, "Templates and the inventory", "See docs/guides/operator/templates.md.", templates},
 	{1680, 1699, "Enrolment credentials", "See docs/guides/operator/credentials.md.", enrolmentCredentials},
+	{1700, 1719, "Phone numbers and subscriber records", "See docs/guides/operator/numbers.md.", numbers},
 	{1760, 1779, "Sealed values", "See docs/guides/app/sealed-values.md.", sealedValues},
 }
 

@@ -46,7 +46,7 @@ type Line struct {
 	Phone string `json:"phone,omitempty"` // E.164
 	// BySIM reports whether a key on a SIM approved the login.
 	BySIM bool `json:"by_sim,omitempty"`
-	// SIMChangedAt is when the number last got a SIM. It is zero if the subscriber has never had one.
+	// SIMChangedAt is when the number last got a SIM. It is zero if that is unknown.
 	SIMChangedAt time.Time `json:"sim_changed_at,omitzero"`
 }
 

@@ -69,7 +69,7 @@ func (s *server) latestChange(ctx context.Context, a *Access, number *string) (t
 	}
 	if line.SIMChangedAt.IsZero() {
 		return time.Time{}, &errorInfo{http.StatusUnprocessableEntity, "SERVICE_NOT_APPLICABLE",
-			"The subscriber has never had a key on a SIM."}
+			"The operator has reported no date for the SIM."}
 	}
 	return line.SIMChangedAt, nil
 }

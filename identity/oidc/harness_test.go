@@ -156,7 +156,7 @@ func (o *operator) phoneWith(did string, card crypto.Signer) *subscriber {
 func (o *operator) enrol(number, name string) *subscriber {
 	card := newCard()
 	enrolled := must(o.cfg.Persons.Enrol(o.t.Context(), person.Enrolment{Phone: number, Possession: must(person.ProvePossession(card, number)),
-		Claims: map[string]any{"name": name, "given_name": name, "birthdate": "1990-01-02", "id_number": "secret"}}))[0]
+		SIMChangedAt: o.now(), Claims: map[string]any{"name": name, "given_name": name, "birthdate": "1990-01-02", "id_number": "secret"}}))[0]
 	expect(o.t, enrolled.Err, reason.Accepted)
 	return o.phoneWith(enrolled.DID, card)
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -22,6 +23,8 @@ const MaxEnrolments = 2000
 type Enrolment struct {
 	Phone  string         `json:"phone"` // E.164
 	Claims map[string]any `json:"claims,omitempty"`
+	// SIMChangedAt is when the number last got a SIM. It is zero if that is unknown. Enrolling is not a SIM change.
+	SIMChangedAt time.Time `json:"sim_changed_at,omitzero"`
 	// NoCard enrols the person without a key, and Possession must then be empty. They add a passkey through a Link.
 	NoCard bool `json:"no_card,omitempty"`
 	Possession
@@ -150,7 +153,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 			return nil, err
 		}
 	}
-	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), Keys: []Key{}}
+	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt, Keys: []Key{}}
 	if r.NoCard {
 		s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
 		return storeRecord(ctx, tx, result.DID, record)
@@ -165,7 +168,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		return nil, err
 	}
 	s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
-	record.Keys, record.SIMChangedAt = []Key{{Key: r.Key(), AddedAt: s.now()}}, s.now()
+	record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
 	return storeRecord(ctx, tx, result.DID, record)
 }
 

@@ -36,7 +36,7 @@ type Record struct {
 	Claims       map[string]any `json:"claims,omitempty"`        // OpenID Connect claims, such as name and birthdate
 	Keys         []Key          `json:"keys"`                    // oldest first
 	KeyChangedAt time.Time      `json:"key_changed_at"`          // when a key was last added or removed
-	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // of the last new card or porting
+	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // when the number last got a SIM; zero if unknown
 	Link         *Link          `json:"link,omitempty"`
 	Porting      *Porting       `json:"porting,omitempty"` // the request that brought the person here
 }
