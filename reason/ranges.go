@@ -52,6 +52,7 @@ var ranges = []Range{
 	{1660, 1679, "Templates and the inventory", "See docs/guides/operator/templates.md.", templates},
 	{1680, 1699, "Enrolment credentials", "See docs/guides/operator/credentials.md.", enrolmentCredentials},
 	{1700, 1719, "Phone numbers and subscriber records", "See docs/guides/operator/numbers.md.", numbers},
+	{1720, 1739, "Phones", "See docs/guides/operator/phones.md.", phones},
 	{1760, 1779, "Sealed values", "See docs/guides/app/sealed-values.md.", sealedValues},
 }
 
