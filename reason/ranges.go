@@ -54,6 +54,7 @@ var ranges = []Range{
 	{1700, 1719, "Phone numbers and subscriber records", "See docs/guides/operator/numbers.md.", numbers},
 	{1720, 1739, "Phones", "See docs/guides/operator/phones.md.", phones},
 	{1760, 1779, "Sealed values", "See docs/guides/app/sealed-values.md.", sealedValues},
+	{1780, 1799, "Readers of private channels", "See docs/guides/member/channels.md.", readers},
 }
 
 // Ranges returns a copy of the table, in order of code.
