@@ -11,8 +11,8 @@ const (
 
 var sealedValues = []Reason{
 	{BadSealedValue, "bad-sealed-value", "The sealed value is malformed, too large or incomplete, or was sealed for another context."},
-	{NoEncryptionKey, "no-encryption-key", "The organisation has no valid encryption key. It can publish one with `quorate sealed key rotate`."},
+	{NoEncryptionKey, "no-encryption-key", "The organisation has no valid encryption key. It can publish one with `quorate encryption-key rotate`."},
 	{NotARecipient, "not-a-recipient", "The value is not sealed to any of the given encryption keys."},
-	{CommitmentMismatch, "commitment-mismatch", "What the sender encrypted does not match its commitment. `quorate sealed prove` shows this to others."},
+	{CommitmentMismatch, "commitment-mismatch", "What the sender encrypted does not match its commitment. `quorate sealed-value prove` shows this to others."},
 	{BadSealedProof, "bad-sealed-proof", "The proof shows neither the content of this sealed value nor a mismatch."},
 }

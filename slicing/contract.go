@@ -145,7 +145,7 @@ func (o *Orchestrator) Offer(ctx context.Context, terms Terms, to string, replac
 	if err != nil {
 		return nil, err
 	}
-	commitment, salt := client.Seal(body)
+	commitment, salt := client.Commit(body)
 	offer := &Offer{ID: ID(commitment), Body: body, Salt: salt, Replaces: replaces, Terms: terms}
 	call, err := offer.call(client.NewTerms(to, expiry))
 	if err != nil {

@@ -116,7 +116,7 @@ func (o *Offer) decode(data []byte) error {
 	if err := json.Compact(&body, o.Body); err != nil {
 		return errors.New("the terms are missing")
 	}
-	if client.CheckSeal(o.ID[:], o.Salt, body.Bytes()) != nil {
+	if client.CheckCommitment(o.ID[:], o.Salt, body.Bytes()) != nil {
 		return errors.New("the terms do not match the link's id")
 	}
 	if err := input.StrictJSON(o.Body, &o.Terms); err != nil {

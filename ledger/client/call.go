@@ -288,21 +288,21 @@ func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose
 // commitmentContext starts the hashed content of a commitment.
 const commitmentContext = "quorate/commitment/1\n"
 
-// ErrBrokenSeal reports that a body and a salt do not match a commitment.
-var ErrBrokenSeal = errors.New("the body and the salt do not match the commitment")
+// ErrWrongOpening reports that a body and a salt do not match a commitment.
+var ErrWrongOpening = errors.New("the body and the salt do not match the commitment")
 
-// Seal returns a commitment to a body, which is safe to put on the ledger, and the random salt that the parties keep
+// Commit returns a commitment to a body, which is safe to put on the ledger, and the random salt that the parties keep
 // with the body. Both have 32 bytes. The commitment is SHA-256("quorate/commitment/1\n" || salt || body).
-func Seal(body []byte) (commitment, salt []byte) {
+func Commit(body []byte) (commitment, salt []byte) {
 	salt = make([]byte, 32)
 	rand.Read(salt)
 	return commit(salt, body), salt
 }
 
-// CheckSeal returns ErrBrokenSeal unless a commitment was made from this salt and body.
-func CheckSeal(commitment, salt, body []byte) error {
+// CheckCommitment returns ErrWrongOpening unless a commitment was made from this salt and body.
+func CheckCommitment(commitment, salt, body []byte) error {
 	if len(salt) != 32 || subtle.ConstantTimeCompare(commitment, commit(salt, body)) != 1 {
-		return ErrBrokenSeal
+		return ErrWrongOpening
 	}
 	return nil
 }

@@ -288,11 +288,11 @@ func TestUpgradeAndPause(t *testing.T) {
 }
 
 func TestSeal(t *testing.T) {
-	commitment, salt := client.Seal([]byte("body"))
-	check(t, client.CheckSeal(commitment, salt, []byte("body")))
-	other, otherSalt := client.Seal([]byte("body"))
-	if client.CheckSeal(commitment, salt, []byte("Body")) == nil || client.CheckSeal(commitment, otherSalt, []byte("body")) == nil ||
-		client.CheckSeal(other, append(otherSalt, 'b'), []byte("ody")) == nil {
+	commitment, salt := client.Commit([]byte("body"))
+	check(t, client.CheckCommitment(commitment, salt, []byte("body")))
+	other, otherSalt := client.Commit([]byte("body"))
+	if client.CheckCommitment(commitment, salt, []byte("Body")) == nil || client.CheckCommitment(commitment, otherSalt, []byte("body")) == nil ||
+		client.CheckCommitment(other, append(otherSalt, 'b'), []byte("ody")) == nil {
 		t.Error("a wrong body or salt matches a commitment")
 	}
 }

@@ -180,7 +180,7 @@ func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, sna
 	digest := hash.Sum(nil)
 	if len(e.Salt) > 0 {
 		// The hash of personal data never reaches the ledger. For an altered file, the contract gets zeros and refuses.
-		if client.CheckSeal(e.digest, e.Salt, digest) == nil {
+		if client.CheckCommitment(e.digest, e.Salt, digest) == nil {
 			digest = e.digest
 		} else {
 			clear(digest)

@@ -108,7 +108,7 @@ func Publish(ctx context.Context, l scenarios.Ledger, store string, p Publicatio
 		return nil, err
 	}
 	if d.Personal {
-		d.Digest, e.Salt = client.Seal(d.Digest)
+		d.Digest, e.Salt = client.Commit(d.Digest)
 	}
 	// The entry comes first, so that no commitment on the ledger lacks its salt.
 	if err := os.MkdirAll(store, 0o700); err != nil {

@@ -89,7 +89,7 @@ func (m *market) consentTo() (person crypto.Signer, id string) {
 	person, id, now := m.NewKey(), login.NewID(), m.World.Now()
 	m.Appoint(owner, consent.Contract, "person", "", person)
 	m.Appoint(owner, consent.Contract, access.Role, "", m.ServiceKey(owner))
-	operationCode, _ := client.Seal([]byte("314159"))
+	operationCode, _ := client.Commit([]byte("314159"))
 	m.Call(owner, consent.Contract, "grant", scenarios.Args{"id": id, "operator": owner, "recipients": []string{recipient}, "scope": "location",
 		"purpose": "credit", "start": now.Unix(), "end": now.AddDate(0, 0, 30).Unix(), "sealed": operationCode}, person)
 	return person, id

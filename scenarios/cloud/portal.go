@@ -118,7 +118,7 @@ func (p portal) create(ctx context.Context, r *http.Request) (object, error) {
 		return nil, &apiError{http.StatusBadRequest, "invalid-order", err.Error()}
 	}
 	id := rand.Text()
-	commitment, salt := client.Seal(body)
+	commitment, salt := client.Commit(body)
 	if err := scenarios.WritePrivate(p.file(id), sealedOrder{salt, string(body)}); err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (p portal) retrieve(ctx context.Context, r *http.Request) (object, error) {
 		}
 		return nil, err
 	}
-	if err := client.CheckSeal(current.Sealed, stored.Salt, []byte(stored.Body)); err != nil {
+	if err := client.CheckCommitment(current.Sealed, stored.Salt, []byte(stored.Body)); err != nil {
 		return nil, fmt.Errorf("order %s: %w", id, err)
 	}
 	o, err := parseOrder([]byte(stored.Body))

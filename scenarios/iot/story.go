@@ -87,7 +87,7 @@ func playVehicles(s *scenarios.Stage, car, mast *scenarios.Device) {
 	day := s.NextDay()
 	s.SetTime(day.Add(18 * time.Hour))
 	upload := func(megabytes int, start, length time.Duration) scenarios.Call {
-		trip, _ := client.Seal(fmt.Appendf(nil, "positions and speeds from %v", start))
+		trip, _ := client.Commit(fmt.Appendf(nil, "positions and speeds from %v", start))
 		return call("vehicles", "upload", scenarios.Args{"trip": trip, "size": megabytes * 1_000_000,
 			"start": day.Add(start).Unix(), "end": day.Add(start + length).Unix()}, car, mast)
 	}

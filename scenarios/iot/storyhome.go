@@ -106,7 +106,7 @@ func (h *household) join(d *scenarios.Device) scenarios.Call {
 }
 
 func (h *household) quarantine() scenarios.Call {
-	evidence, _ := client.Seal([]byte("the camera scanned 4,000 addresses on port 23"))
+	evidence, _ := client.Commit([]byte("the camera scanned 4,000 addresses on port 23"))
 	return call("home", "quarantine", scenarios.Args{"device": h.s.KeyID(h.camera), "evidence": evidence}, h.gateway)
 }
 

@@ -23,14 +23,14 @@ type Envelope struct {
 
 // Seal puts a document into an envelope.
 func Seal(body []byte) Envelope {
-	seal, salt := client.Seal(body)
+	seal, salt := client.Commit(body)
 	return Envelope{seal, salt, body}
 }
 
 // Open parses an envelope's JSON, and checks the body against the seal.
 func Open(data []byte) (e Envelope, err error) {
 	if err = json.Unmarshal(data, &e); err == nil {
-		err = client.CheckSeal(e.Seal, e.Salt, e.Body)
+		err = client.CheckCommitment(e.Seal, e.Salt, e.Body)
 	}
 	if err != nil {
 		return Envelope{}, reason.New(reason.BadArguments, "not an intact envelope: %v", err)
