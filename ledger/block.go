@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"fmt"
 
@@ -74,10 +75,16 @@ func (s *SignedHeader) VerifiedBy(key ed25519.PublicKey) bool {
 	return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, append([]byte(HeaderContext), s.Header...), s.Signature)
 }
 
-// SignHeader signs a header with a block key.
+// Sign signs the header with a block key, which must be an Ed25519 key. It fails only if the key does.
+func (h *Header) Sign(key crypto.Signer) (SignedHeader, error) {
+	raw, sig, err := signStatement(HeaderContext, h, key)
+	return SignedHeader{Header: raw, Signature: sig}, err
+}
+
+// SignHeader is like [Header.Sign], for a key in memory, which cannot fail.
 func SignHeader(h *Header, key ed25519.PrivateKey) SignedHeader {
-	raw := Encode(h)
-	return SignedHeader{Header: raw, Signature: ed25519.Sign(key, append([]byte(HeaderContext), raw...))}
+	signed, _ := h.Sign(key)
+	return signed
 }
 
 type blockWire struct {

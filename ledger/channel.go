@@ -2,7 +2,7 @@ package ledger
 
 import (
 	"bytes"
-	"crypto/ed25519"
+	"crypto"
 	"errors"
 	"fmt"
 	"slices"
@@ -222,7 +222,7 @@ func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
 // block key. It also returns the Channel to propose on the main channel, or nil if the draft is for the main channel.
 //
 // Complete does not verify the signatures. They are verified when the block and the proposal are validated.
-func (d *ChannelDraft) Complete(sigs []*DraftSignature, block ed25519.PrivateKey) ([]byte, *Channel, error) {
+func (d *ChannelDraft) Complete(sigs []*DraftSignature, block crypto.Signer) ([]byte, *Channel, error) {
 	by := map[Hash]*DraftSignature{}
 	for _, s := range sigs {
 		var h coseHeader

@@ -1,7 +1,9 @@
 package ledger
 
 import (
+	"crypto"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 )
 
@@ -55,7 +57,7 @@ type FoundingContract struct {
 
 // Found builds the signed genesis block. governance must contain the governance keys of all members, and block is the
 // block key of any one member.
-func Found(f Founding, governance []Signer, block ed25519.PrivateKey) ([]byte, error) {
+func Found(f Founding, governance []Signer, block crypto.Signer) ([]byte, error) {
 	bodies, err := f.bodies()
 	if err != nil {
 		return nil, err
@@ -125,11 +127,19 @@ func (f *Founding) bodies() ([][]byte, error) {
 }
 
 // genesisBlock wraps the signed genesis transaction in a block.
-func genesisBlock(sub *Submission, at Millis, block ed25519.PrivateKey) ([]byte, error) {
+func genesisBlock(sub *Submission, at Millis, block crypto.Signer) ([]byte, error) {
 	parsed, err := ParseSubmission(sub.Encode(), ForLedger)
 	if err != nil {
 		return nil, fmt.Errorf("building the genesis block: %w", err)
 	}
-	h := &Header{Version: HeaderVersion, Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(block.Public().(ed25519.PublicKey)))}
-	return EncodeBlock(SignHeader(h, block), nil, []*Parsed{parsed}), nil
+	public, ok := block.Public().(ed25519.PublicKey)
+	if !ok {
+		return nil, errors.New("building the genesis block: the block key is not an Ed25519 key")
+	}
+	h := &Header{Version: HeaderVersion, Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(public))}
+	signed, err := h.Sign(block)
+	if err != nil {
+		return nil, fmt.Errorf("signing the genesis block: %w", err)
+	}
+	return EncodeBlock(signed, nil, []*Parsed{parsed}), nil
 }

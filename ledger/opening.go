@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"crypto"
 	"crypto/ed25519"
 
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -51,10 +52,16 @@ const (
 	MaxOpeningMessage = 49_152 // an OpeningMessage
 )
 
-// SignOpening signs an opening with a block key.
+// Sign signs the opening with a block key, which must be an Ed25519 key. It fails only if the key does.
+func (v *Opening) Sign(key crypto.Signer) (SignedOpening, error) {
+	s, sig, err := signStatement(OpeningContext, v, key)
+	return SignedOpening{Statement: s, Signature: sig}, err
+}
+
+// SignOpening is like [Opening.Sign], for a key in memory, which cannot fail.
 func SignOpening(v *Opening, key ed25519.PrivateKey) SignedOpening {
-	s, sig := signStatement(OpeningContext, v, key)
-	return SignedOpening{Statement: s, Signature: sig}
+	signed, _ := v.Sign(key)
+	return signed
 }
 
 // Hash returns the SHA-256 of the encoded opening, without the signature. Votes refer to the opening by this hash.

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"crypto"
 	"crypto/ed25519"
 
 	"github.com/quorate-pki/quorate/reason"
@@ -29,10 +30,16 @@ const SealContext = "quorate/seal/1\n"
 // MaxSealMessage is the maximum size of an encoded SealMessage, in bytes.
 const MaxSealMessage = 16_384
 
-// SignSeal signs a seal with a block key.
+// Sign signs the seal with a block key, which must be an Ed25519 key. It fails only if the key does.
+func (v *Seal) Sign(key crypto.Signer) (SignedSeal, error) {
+	s, sig, err := signStatement(SealContext, v, key)
+	return SignedSeal{Statement: s, Signature: sig}, err
+}
+
+// SignSeal is like [Seal.Sign], for a key in memory, which cannot fail.
 func SignSeal(v *Seal, key ed25519.PrivateKey) SignedSeal {
-	s, sig := signStatement(SealContext, v, key)
-	return SignedSeal{Statement: s, Signature: sig}
+	signed, _ := v.Sign(key)
+	return signed
 }
 
 // Decode decodes the seal and checks its form. It does not verify the signature.

@@ -2,7 +2,9 @@ package ledger
 
 import (
 	"cmp"
+	"crypto"
 	"crypto/ed25519"
+	"crypto/rand"
 	"slices"
 
 	"github.com/quorate-pki/quorate/reason"
@@ -60,10 +62,16 @@ const (
 	MaxVoteMessage = 2_048 // a VoteMessage
 )
 
-// SignVote signs a vote with a block key.
+// Sign signs the vote with a block key, which must be an Ed25519 key. It fails only if the key does.
+func (v *LogVote) Sign(key crypto.Signer) (SignedLogVote, error) {
+	s, sig, err := signStatement(VoteContext, v, key)
+	return SignedLogVote{Statement: s, Signature: sig}, err
+}
+
+// SignVote is like [LogVote.Sign], for a key in memory, which cannot fail.
 func SignVote(v *LogVote, key ed25519.PrivateKey) SignedLogVote {
-	s, sig := signStatement(VoteContext, v, key)
-	return SignedLogVote{Statement: s, Signature: sig}
+	signed, _ := v.Sign(key)
+	return signed
 }
 
 // Decode decodes the vote. It does not verify the signature.
@@ -281,9 +289,10 @@ func quorumOf(signed []signedStatement, code reason.Code, of, quorums []*MemberS
 	return nil
 }
 
-func signStatement(context string, v any, key ed25519.PrivateKey) (statement, signature []byte) {
-	raw := Encode(v)
-	return raw, ed25519.Sign(key, append([]byte(context), raw...))
+func signStatement(context string, v any, key crypto.Signer) (statement, signature []byte, err error) {
+	statement = Encode(v)
+	signature, err = key.Sign(rand.Reader, append([]byte(context), statement...), crypto.Hash(0))
+	return statement, signature, err
 }
 
 func verifyStatement(context string, statement, signature []byte, key ed25519.PublicKey) bool {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"path/filepath"
@@ -46,10 +47,10 @@ func (b *bench) fill() error {
 			return err
 		}
 		if len(sigs) == 0 {
-			sigs = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, keys.Log))
+			sigs = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, keys.Log.(ed25519.PrivateKey)))
 		}
 		// Sign through the signer memory, so that the node knows about this signature.
-		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(member.Name), layout.Signer), Keys: []ed25519.PrivateKey{keys.Cosigning},
+		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(member.Name), layout.Signer), Keys: []crypto.Signer{keys.Cosigning},
 			Name: b.consortium.Set.CosignerName(member.Name), Origin: b.consortium.Set.Origin, Channel: ch.Channel, Inception: true})
 		if err != nil {
 			return err
@@ -112,7 +113,7 @@ func (b *bench) makeLog() (*madeLog, *state.State, error) {
 		}
 		n := min(left, filledBlock)
 		left -= n
-		x, err = b.extend(x.State, n, keys.Block)
+		x, err = b.extend(x.State, n, keys.Block.(ed25519.PrivateKey))
 	}
 	return nil, nil, err
 }

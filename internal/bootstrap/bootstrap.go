@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -391,7 +392,7 @@ const (
 func ResponderKeys(dir string, members []ledger.Member) (keys []crypto.Signer, err error) {
 	for _, m := range members {
 		now, next := KeyFiles(filepath.Join(dir, "orgs", m.Name), ledger.KeyResponder)
-		key, err := ca.ReadSigner(next)
+		key, err := keystore.Open(next)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
@@ -405,7 +406,7 @@ func ResponderKeys(dir string, members []ledger.Member) (keys []crypto.Signer, e
 				continue
 			}
 		}
-		if key, err = ca.ReadSigner(now); err != nil {
+		if key, err = keystore.Open(now); err != nil {
 			return nil, err
 		}
 		keys = append(keys, key)

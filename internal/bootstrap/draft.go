@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -97,13 +97,9 @@ func ParseDraft(path string) (*ledger.ChannelDraft, error) {
 // block is the path of one member's block key. For an additional channel, GenesisOf also returns the operation that
 // creates it on the main channel.
 func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*ledger.DraftSignature) ([]byte, *ledger.Channel, error) {
-	key, err := ca.ReadSigner(block)
+	key, err := keystore.Open(block)
 	if err != nil {
 		return nil, nil, err
-	}
-	own, ok := key.(ed25519.PrivateKey)
-	if !ok {
-		return nil, nil, fmt.Errorf("%s is not an Ed25519 key", block)
 	}
 	sigs := slices.Clone(more)
 	for _, f := range files {
@@ -117,7 +113,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*le
 		}
 		sigs = append(sigs, s)
 	}
-	raw, c, err := d.Complete(sigs, own)
+	raw, c, err := d.Complete(sigs, key)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -195,7 +195,7 @@ func (c *Config) CheckGenesisKeys() error {
 	if row == nil {
 		return nil
 	}
-	keys := map[uint64]ed25519.PrivateKey{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block}
+	keys := map[uint64]crypto.Signer{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block}
 	for _, purpose := range nodePurposes {
 		if key := keys[purpose]; key != nil && !bytes.Equal(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)), row.Keys[purpose]) {
 			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s", bootstrap.MemberKeys[purpose], c.Keys, c.Member)

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -31,7 +32,7 @@ import (
 
 // nodeKeys holds the five private keys that a node uses. The node never has the member's governance key.
 type nodeKeys struct {
-	Log, Cosigning, Block ed25519.PrivateKey
+	Log, Cosigning, Block crypto.Signer // Ed25519
 	tls, Responder        crypto.Signer
 	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
 }
@@ -56,7 +57,7 @@ func ReadKeys(dir string) (*nodeKeys, error) {
 }
 
 func (k *nodeKeys) read(path string, purpose uint64) error {
-	key, err := ca.ReadSigner(path)
+	key, err := keystore.Open(path)
 	if err != nil {
 		return err
 	}
@@ -68,17 +69,16 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 		k.Responder = key
 		return nil
 	}
-	own, ok := key.(ed25519.PrivateKey)
-	if !ok {
+	if _, ok := key.Public().(ed25519.PublicKey); !ok {
 		return fmt.Errorf("%s is not an Ed25519 key", filepath.Base(path))
 	}
 	switch purpose {
 	case ledger.KeyLog:
-		k.Log = own
+		k.Log = key
 	case ledger.KeyCosigning:
-		k.Cosigning = own
+		k.Cosigning = key
 	case ledger.KeyBlock:
-		k.Block = own
+		k.Block = key
 	}
 	return nil
 }

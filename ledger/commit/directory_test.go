@@ -2,7 +2,7 @@ package commit_test
 
 import (
 	"bytes"
-	"crypto/ed25519"
+	"crypto"
 	"errors"
 	"fmt"
 	"path"
@@ -72,7 +72,7 @@ func (m *simMember) writeMemory(fs vfs.FS) error {
 		return nil
 	}
 	o := commit.Sign{Promises: d.promises}
-	var keys []ed25519.PrivateKey
+	var keys []crypto.Signer
 	for _, v := range h.vkeys[m.id] {
 		keys = append(keys, h.keys[v.String()])
 		if d.memory != nil && v.ID() == d.memory.Signature.ID {

@@ -11,6 +11,7 @@ package cosign
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -40,12 +41,12 @@ const MaxFile = fileSize
 // Config configures a Signer.
 type Config struct {
 	FS      vfs.FS
-	Path    string               // path of the signer memory file
-	Keys    []ed25519.PrivateKey // the member's cosigning keys: the current one, and any earlier or upcoming ones
-	Name    string               // cosigner name, <consortium>/<member>
+	Path    string          // path of the signer memory file
+	Keys    []crypto.Signer // the member's cosigning keys: the current one, and any earlier or upcoming ones
+	Name    string          // cosigner name, <consortium>/<member>
 	Origin  func(log uint64) string
 	Channel ledger.Hash
-	Block   []ed25519.PrivateKey // the member's block keys, which sign votes and seals
+	Block   []crypto.Signer // the member's block keys, which sign votes and seals
 	// Inception allows Open to start with an empty memory if the file is missing. This is safe only for a key that has
 	// never signed, so it is set only when a channel is bootstrapped.
 	Inception bool
@@ -144,7 +145,7 @@ func (s *Signer) BlockKeys() (out []ledger.Hash) {
 	return out
 }
 
-func blockKeyID(k ed25519.PrivateKey) ledger.Hash {
+func blockKeyID(k crypto.Signer) ledger.Hash {
 	return ledger.Sum(ledger.Ed25519SPKI(k.Public().(ed25519.PublicKey)))
 }
 
@@ -273,7 +274,11 @@ func (s *Signer) cosign(st commit.Statement, by tlog.VKey) (commit.Signed, error
 		return commit.Signed{}, fmt.Errorf("this node does not have the cosigning key %08x", by.ID())
 	}
 	cp := tlog.Checkpoint{Origin: s.cfg.Origin(st.Log), Size: st.Size, Root: st.Root}
-	out := commit.Signed{Statement: st, Signature: tlog.Cosign(cp, s.cfg.Name, st.Time, s.cfg.Keys[i])}
+	sig, err := cp.Cosign(s.cfg.Name, st.Time, s.cfg.Keys[i])
+	if err != nil {
+		return commit.Signed{}, fmt.Errorf("cosigning size %d: %w", st.Size, err)
+	}
+	out := commit.Signed{Statement: st, Signature: sig}
 	if _, ok := tlog.VerifyCosignature(cp, by, out.Signature); !ok {
 		// Open would reject a memory that contains this signature.
 		return commit.Signed{}, fmt.Errorf("a cosignature on size %d at time %d does not verify", st.Size, st.Time)
@@ -288,20 +293,27 @@ func (s *Signer) signPromises(o *commit.Sign, out *commit.Remembered) error {
 		if err != nil {
 			return err
 		}
-		out.Votes = append(out.Votes, ledger.SignVote(v, key))
+		vote, err := v.Sign(key)
+		if err != nil {
+			return fmt.Errorf("signing a vote: %w", err)
+		}
+		out.Votes = append(out.Votes, vote)
 	}
 	if o.Seal != nil {
 		key, err := s.blockKey(o.Seal.Key)
 		if err != nil {
 			return err
 		}
-		seal := ledger.SignSeal(o.Seal, key)
+		seal, err := o.Seal.Sign(key)
+		if err != nil {
+			return fmt.Errorf("signing a seal: %w", err)
+		}
 		out.Seal = &seal
 	}
 	return nil
 }
 
-func (s *Signer) blockKey(id ledger.Hash) (ed25519.PrivateKey, error) {
+func (s *Signer) blockKey(id ledger.Hash) (crypto.Signer, error) {
 	for _, k := range s.cfg.Block {
 		if blockKeyID(k) == id {
 			return k, nil

@@ -2,6 +2,7 @@ package cosign_test
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ const file = "node/signer"
 var ownKey = tlog.VKey{Name: "test.example/ca-a", Type: tlog.TypeCosignature, Public: ed25519.NewKeyFromSeed(make([]byte, 32)).Public().(ed25519.PublicKey)}
 
 func config(fs vfs.FS, inception bool) cosign.Config {
-	return cosign.Config{FS: fs, Path: file, Keys: []ed25519.PrivateKey{ed25519.NewKeyFromSeed(make([]byte, 32))}, Name: "test.example/ca-a",
+	return cosign.Config{FS: fs, Path: file, Keys: []crypto.Signer{ed25519.NewKeyFromSeed(make([]byte, 32))}, Name: "test.example/ca-a",
 		Origin: origin, Channel: ledger.Hash{7}, Inception: inception}
 }
 

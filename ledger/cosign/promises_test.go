@@ -2,6 +2,7 @@ package cosign_test
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"math/rand/v2"
@@ -25,7 +26,7 @@ func blockKeyID() ledger.Hash {
 
 func openBlock(fs vfs.FS, inception bool) (*cosign.Signer, error) {
 	c := config(fs, inception)
-	c.Block = []ed25519.PrivateKey{blockKey}
+	c.Block = []crypto.Signer{blockKey}
 	return cosign.Open(c)
 }
 

@@ -1,7 +1,7 @@
 package fsck_test
 
 import (
-	"crypto/ed25519"
+	"crypto"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -160,7 +160,7 @@ func TestSignerMemory(t *testing.T) {
 		if err := d.fs.Remove("node/signer"); err != nil {
 			t.Fatal(err)
 		}
-		s, err := cosign.Open(cosign.Config{FS: d.fs, Path: "node/signer", Keys: []ed25519.PrivateKey{d.c.Key("ca-a/cosigning")}, Name: "test.example/ca-a",
+		s, err := cosign.Open(cosign.Config{FS: d.fs, Path: "node/signer", Keys: []crypto.Signer{d.c.Key("ca-a/cosigning")}, Name: "test.example/ca-a",
 			Origin: func(log uint64) string { return fmt.Sprintf("test.example/main/%d", log) }, Channel: d.c.Channel, Inception: true})
 		if err != nil {
 			t.Fatal(err)

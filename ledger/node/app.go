@@ -172,7 +172,10 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 	}
 	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: log, Height: ch.Height + 1, View: view, Previous: ch.Header,
 		Payload: ledger.PayloadHash(opening, in), Time: now, Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))}
-	signed := ledger.SignHeader(h, key)
+	signed, err := h.Sign(key)
+	if err != nil {
+		return nil, order.Ref{}, fmt.Errorf("signing height %d: %w", h.Height, err)
+	}
 	return ledger.EncodeBlock(signed, opening, in), order.Ref{Height: h.Height, Hash: signed.Hash(), View: view}, nil
 }
 

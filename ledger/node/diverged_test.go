@@ -1,7 +1,7 @@
 package node_test
 
 import (
-	"crypto/ed25519"
+	"crypto"
 	"os"
 	"path/filepath"
 	"slices"
@@ -158,8 +158,8 @@ func TestRejoinRemembers(t *testing.T) {
 func (c *cluster) signs(name string, cp tlog.Checkpoint) {
 	c.t.Helper()
 	key := c.C.Key(name + "/cosigning")
-	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []ed25519.PrivateKey{key},
-		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []ed25519.PrivateKey{c.C.Key(ledgertest.KeyName(name, ledger.KeyBlock, 1))}})
+	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []crypto.Signer{key},
+		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyBlock, 1))}})
 	if err != nil {
 		c.t.Fatal(err)
 	}

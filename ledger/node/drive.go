@@ -235,11 +235,17 @@ func (n *Node) note(cp tlog.Checkpoint, cosigners []tlog.Signature, st *state.St
 		return nil, err
 	}
 	var sigs []tlog.Signature
-	var last ed25519.PrivateKey
+	var last ed25519.PublicKey
 	for _, m := range []*ledger.MemberSet{electors, after} {
-		if key := n.keyIn(m, ledger.KeyLog); key != nil && !key.Equal(last) {
-			sigs, last = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, key)), key
+		key := n.keyIn(m, ledger.KeyLog)
+		if key == nil || last.Equal(key.Public()) {
+			continue
 		}
+		sig, err := cp.Sign(cp.Origin, key)
+		if err != nil {
+			return nil, fmt.Errorf("signing a checkpoint: %w", err)
+		}
+		sigs, last = append(sigs, sig), key.Public().(ed25519.PublicKey)
 	}
 	switch {
 	case last == nil && electors.ByName(n.cfg.Member) == nil && after.ByName(n.cfg.Member) == nil:

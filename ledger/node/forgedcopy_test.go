@@ -78,7 +78,7 @@ func TestForgedCopy(t *testing.T) {
 	clock := &ledgertest.Clock{}
 	cfg := nodetest.Config(c, mem, clock)
 	cfg.Tick = 10 * time.Millisecond
-	f := &forger{key: cfg.BlockKey, done: make(chan struct{})}
+	f := &forger{key: cfg.BlockKey.(ed25519.PrivateKey), done: make(chan struct{})}
 	cfg.WithOrders(func(a order.App) order.App { f.App = a; return f })
 	n, err := node.Open(t.Context(), cfg)
 	if err != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ var ErrKeys = errors.New("this node lacks a key that the member set requires")
 // MemberKeys are additional keys of this member, for a future or a previous member set. The node signs with a key from
 // the height at which a member set that lists the key becomes active.
 type MemberKeys struct {
-	Log, Cosigning, Block ed25519.PrivateKey // any may be nil
+	Log, Cosigning, Block crypto.Signer // any may be nil
 }
 
 // membership is an immutable snapshot of the member sets. The loop replaces it whenever the final or the executed state
@@ -182,11 +183,11 @@ func (n *Node) removed(st *state.State) (bool, error) {
 	return slices.ContainsFunc(s.known, func(m *ledger.MemberSet) bool { return m.ByName(n.cfg.Member) != nil }), nil
 }
 
-// keysFor returns all of this member's private keys for a purpose.
-func (n *Node) keysFor(purpose uint64) (out []ed25519.PrivateKey) {
-	add := func(k ed25519.PrivateKey) {
+// keysFor returns all of this member's private keys for a purpose. They wait for a hardware module that is away.
+func (n *Node) keysFor(purpose uint64) (out []crypto.Signer) {
+	add := func(k crypto.Signer) {
 		if k != nil {
-			out = append(out, k)
+			out = append(out, n.patient(k))
 		}
 	}
 	all := append([]MemberKeys{{n.cfg.LogKey, n.cfg.CosigningKey, n.cfg.BlockKey}}, n.cfg.More...)
@@ -205,7 +206,7 @@ func (n *Node) keysFor(purpose uint64) (out []ed25519.PrivateKey) {
 
 // keyIn returns this member's private key for a purpose in the set m. It returns nil if the member is not in m or the
 // node lacks the key.
-func (n *Node) keyIn(m *ledger.MemberSet, purpose uint64) ed25519.PrivateKey {
+func (n *Node) keyIn(m *ledger.MemberSet, purpose uint64) crypto.Signer {
 	row := m.ByName(n.cfg.Member)
 	if row == nil {
 		return nil

@@ -10,7 +10,7 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/ed25519"
+	"crypto"
 	"errors"
 	"fmt"
 	"io"
@@ -42,9 +42,10 @@ type Config struct {
 	Genesis []byte // the signed genesis block
 	Member  string // this member's name
 
-	LogKey       ed25519.PrivateKey // signs checkpoints under the origin's name
-	CosigningKey ed25519.PrivateKey // cosigns checkpoints
-	BlockKey     ed25519.PrivateKey // signs block headers
+	// These three are Ed25519 keys. If one fails, the node waits for it, as it waits for a disk that hangs.
+	LogKey       crypto.Signer // signs checkpoints under the origin's name
+	CosigningKey crypto.Signer // cosigns checkpoints
+	BlockKey     crypto.Signer // signs block headers
 
 	// More holds this member's keys for future or previous member sets. The active member set determines which keys
 	// sign.
@@ -157,8 +158,11 @@ type Node struct {
 	following context.Context
 	unfollow  context.CancelFunc
 	follows   sync.WaitGroup
-	outgoing  []string      // leaders of sealed logs; owned by the goroutine that starts orderers
-	warming   chan struct{} // concurrency slots for warmAhead
+	// patience ends when the loop must stop waiting for a key.
+	patience context.Context
+	giveUp   context.CancelFunc
+	outgoing []string      // leaders of sealed logs; owned by the goroutine that starts orderers
+	warming  chan struct{} // concurrency slots for warmAhead
 
 	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
 	continued continued                   // does not change after Open
@@ -245,6 +249,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.following, n.unfollow = context.WithCancel(n.running)
+	n.patience, n.giveUp = context.WithCancel(n.following)
+	defer context.AfterFunc(ctx, n.giveUp)()
 	if err := n.open(ctx); err != nil {
 		n.stop()
 		n.stopPeers()

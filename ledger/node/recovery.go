@@ -33,7 +33,11 @@ func (n *Node) proposeOpening(o *ledger.Opening) (commit.Input, error) {
 		if ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))) != o.Key {
 			continue
 		}
-		m := &ledger.OpeningMessage{Opening: ledger.SignOpening(o, key), Decoded: o}
+		signed, err := o.Sign(key)
+		if err != nil {
+			return nil, fmt.Errorf("signing the opening of log %d: %w", o.Log, err)
+		}
+		m := &ledger.OpeningMessage{Opening: signed, Decoded: o}
 		n.broadcast(bundle{Openings: [][]byte{m.Encode()}})
 		return commit.Opening{Message: m}, nil
 	}

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"path/filepath"
 	"testing"
@@ -44,8 +45,8 @@ func newSealedAlone(t *testing.T, seed uint64) *cluster {
 func (c *cluster) seals(name string) {
 	c.t.Helper()
 	block := c.C.Key(name + "/block")
-	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []ed25519.PrivateKey{c.C.Key(name + "/cosigning")},
-		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []ed25519.PrivateKey{block}})
+	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []crypto.Signer{c.C.Key(name + "/cosigning")},
+		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []crypto.Signer{block}})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -1,7 +1,9 @@
 package tlog
 
 import (
+	"crypto"
 	"crypto/ed25519"
+	"crypto/rand"
 	"encoding/binary"
 	"math"
 	"strconv"
@@ -10,11 +12,19 @@ import (
 // timeSize is the length in bytes of a cosignature's timestamp, which is a big-endian count of seconds.
 const timeSize = 8
 
-// SignCheckpoint returns a log signature on c: an Ed25519 signature (type 0x01) over the checkpoint's body. origin is
+// Sign returns a log signature on c: an Ed25519 signature (type 0x01) over the checkpoint's body. origin is
 // the key name, and the signature verifies only if it equals c.Origin.
-func SignCheckpoint(c Checkpoint, origin string, key ed25519.PrivateKey) Signature {
+// It fails only if the key does.
+func (c Checkpoint) Sign(origin string, key crypto.Signer) (Signature, error) {
 	v := VKey{Name: origin, Type: TypeLog, Public: key.Public().(ed25519.PublicKey)}
-	return Signature{Name: origin, ID: v.ID(), Bytes: ed25519.Sign(key, []byte(c.Body()))}
+	sig, err := key.Sign(rand.Reader, []byte(c.Body()), crypto.Hash(0))
+	return Signature{Name: origin, ID: v.ID(), Bytes: sig}, err
+}
+
+// SignCheckpoint is like [Checkpoint.Sign], for a key in memory, which cannot fail.
+func SignCheckpoint(c Checkpoint, origin string, key ed25519.PrivateKey) Signature {
+	sig, _ := c.Sign(origin, key)
+	return sig
 }
 
 // VerifyLogSignature reports whether s is a valid log signature on c by the key v, whose name must be c.Origin.
@@ -29,10 +39,17 @@ func VerifyLogSignature(c Checkpoint, v VKey, s Signature) bool {
 // seconds since 1970 and must be from 1 to 2^63-1.
 //
 // The signed message does not include the name (c2sp.org/tlog-cosignature), so a key must never cosign under two names.
-func Cosign(c Checkpoint, name string, time uint64, key ed25519.PrivateKey) Signature {
+// The key must be an Ed25519 key. Cosign fails only if the key does.
+func (c Checkpoint) Cosign(name string, time uint64, key crypto.Signer) (Signature, error) {
 	v := VKey{Name: name, Type: TypeCosignature, Public: key.Public().(ed25519.PublicKey)}
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, timeSize+ed25519.SignatureSize), time)
-	return Signature{Name: name, ID: v.ID(), Bytes: append(b, ed25519.Sign(key, cosigned(c, time))...)}
+	sig, err := key.Sign(rand.Reader, cosigned(c, time), crypto.Hash(0))
+	return Signature{Name: name, ID: v.ID(), Bytes: append(binary.BigEndian.AppendUint64(nil, time), sig...)}, err
+}
+
+// Cosign is like [Checkpoint.Cosign], for a key in memory, which cannot fail.
+func Cosign(c Checkpoint, name string, time uint64, key ed25519.PrivateKey) Signature {
+	sig, _ := c.Cosign(name, time, key)
+	return sig
 }
 
 // VerifyCosignature reports whether s is a valid cosignature on c by the key v, and returns its time in seconds since
