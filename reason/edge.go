@@ -23,7 +23,8 @@ const (
 
 	Held Code = 517
 
-	Halted Code = 530
+	Halted            Code = 530
+	PostQuantumBehind Code = 580
 )
 
 var edge = []Reason{
@@ -46,4 +47,5 @@ var edge = []Reason{
 	{DelegationEndsSooner, "delegation-ends-sooner", "This node has a responder certificate from the same CA that expires later."},
 	{Held, "held", "The revocation is pending until a quorum is online, and the target is reported as suspended. Send it again to get the result."},
 	{Halted, "halted", "This node crashed twice in one block, and accepts only revocations until it resumes. See its /readyz, or use another node."},
+	{PostQuantumBehind, "post-quantum-behind", "This node has no checkpoint that a quorum has cosigned with ML-DSA. Retry, or use another node."},
 }

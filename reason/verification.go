@@ -41,6 +41,9 @@ const (
 	PolicyUnnamed       Code = 443
 	MemberSetNotInForce Code = 444
 	PolicyNotConfirmed  Code = 445
+	NotPostQuantum      Code = 446
+	HandoverUnproved    Code = 447
+	ClassicalOnly       Code = 448
 	BadSnapshotFile     Code = 450
 	WrongStatusRoot     Code = 451
 	BadAbsence          Code = 452
@@ -92,6 +95,9 @@ var verification = []Reason{
 	{PolicyUnnamed, "policy-unnamed", "The trust policy does not name its member set, so it cannot be updated. Run quorate policy fetch."},
 	{MemberSetNotInForce, "member-set-not-in-force", "There is no proof that the last member set took effect. Run quorate policy update --members to get one."},
 	{PolicyNotConfirmed, "policy-not-confirmed", "The trust policy is not the one that was confirmed."},
+	{NotPostQuantum, "not-post-quantum", "The trust policy is post-quantum, but the proof has no ML-DSA cosignature. Fetch the proof again with this policy."},
+	{HandoverUnproved, "handover-unproved", "The earlier members have not cosigned a change of members with ML-DSA, so a post-quantum trust policy cannot follow it."},
+	{ClassicalOnly, "classical-only", "This program does not work with a post-quantum trust policy. Give it the classical one."},
 	{BadSnapshotFile, "bad-snapshot-file", "The status snapshot is malformed or truncated."},
 	{WrongStatusRoot, "wrong-status-root", "The snapshot's chunks do not match its status root."},
 	{BadAbsence, "bad-absence", "The statement of absence is malformed, refers to another tree, or has an invalid signature."},
