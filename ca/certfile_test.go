@@ -166,7 +166,7 @@ func TestStream(t *testing.T) {
 		{"trusted certificate", strings.ReplaceAll(pa, "CERTIFICATE", "TRUSTED CERTIFICATE"), nil, true, reason.BadCertificateFile},
 		{"END of another", strings.Replace(pa, "END CERTIFICATE", "END PUBLIC KEY", 1), nil, true, reason.BadCertificateFile},
 		{"bad base64", strings.Replace(pa, "MII", "M*I", 1), nil, true, reason.BadCertificateFile},
-		{"too long", "-----BEGIN CERTIFICATE-----\n" + strings.Repeat(strings.Repeat("A", 64)+"\n", 300), nil, true, reason.DERTooLarge},
+		{"too long", "-----BEGIN CERTIFICATE-----\n" + strings.Repeat(strings.Repeat("A", 64)+"\n", 400), nil, true, reason.DERTooLarge},
 		{"endless line", pa + strings.Repeat("A", 1<<20), [][]byte{a}, true, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

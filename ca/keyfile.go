@@ -5,9 +5,7 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
-	"crypto/elliptic"
 	"crypto/rsa"
-	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -17,19 +15,24 @@ import (
 	"runtime"
 	"strings"
 
+	"filippo.io/mldsa"
+	mldsax509 "filippo.io/mldsa/x509"
+	"github.com/emmansun/gmsm/sm2"
 	"go.step.sm/crypto/pemutil"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// GenerateKey generates a P-256, P-384, Ed25519 or 3072-bit RSA key.
+// GenerateKey generates a key. An RSA key has 3072 bits.
 func GenerateKey(kind profile.KeyKind, rand io.Reader) (crypto.Signer, error) {
 	switch kind {
-	case profile.P256:
-		return ecdsa.GenerateKey(elliptic.P256(), rand)
-	case profile.P384:
-		return ecdsa.GenerateKey(elliptic.P384(), rand)
+	case profile.P256, profile.P384, profile.P521:
+		return ecdsa.GenerateKey(kind.Curve(), rand)
+	case profile.SM2:
+		return sm2.GenerateKey(rand)
+	case profile.MLDSA44, profile.MLDSA65, profile.MLDSA87:
+		return mldsa.GenerateKey(kind.MLDSA())
 	case profile.Ed25519:
 		_, key, err := ed25519.GenerateKey(rand)
 		return key, err
@@ -43,7 +46,7 @@ func GenerateKey(kind profile.KeyKind, rand io.Reader) (crypto.Signer, error) {
 const maxKeyFile = 64 << 10
 
 func encodeKey(key crypto.Signer) ([]byte, error) {
-	der, err := x509.MarshalPKCS8PrivateKey(key)
+	der, err := MarshalKey(key)
 	if err != nil {
 		return nil, err
 	}
@@ -160,18 +163,25 @@ const maxFoundFile = 16 << 20
 
 // parseSigner reads a key from a PEM block, and decrypts it if necessary.
 func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error)) (crypto.Signer, error) {
-	options := []pemutil.Options{pemutil.WithFilename(path)}
-	encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"
-	if encrypted && passphrase != nil {
+	if encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"; encrypted && passphrase != nil {
 		secret, err := passphrase()
 		if err != nil {
 			return nil, fmt.Errorf("key %s is encrypted: %w", path, err)
 		}
-		options = append(options, pemutil.WithPassword(secret))
+		var key crypto.Signer
+		plain := &pem.Block{Type: strings.TrimPrefix(block.Type, "ENCRYPTED ")}
+		if plain.Bytes, err = pemutil.DecryptPEMBlock(block, secret); err == nil {
+			key, err = parseSigner(path, plain, nil)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("key %s cannot be decrypted with this passphrase: %w", path, err)
+		}
+		return key, nil
 	}
-	key, err := pemutil.Parse(pem.EncodeToMemory(block), options...)
-	if err != nil && encrypted && passphrase != nil {
-		return nil, fmt.Errorf("key %s cannot be decrypted with this passphrase: %w", path, err)
+	var key any
+	key, err := parseMLDSAOrSM2(block.Bytes)
+	if errors.Is(err, errOtherKey) {
+		key, err = pemutil.Parse(pem.EncodeToMemory(block), pemutil.WithFilename(path))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("key %s: %w", path, err)
@@ -191,7 +201,7 @@ func CanonicalKeyFile(data []byte) (spki []byte, err error) {
 	if block == nil || block.Type != "PRIVATE KEY" {
 		return nil, errors.New("no PKCS#8 private key")
 	}
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	key, err := mldsax509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
 		return nil, errors.New("the private key does not parse")
 	}

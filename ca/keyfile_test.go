@@ -241,10 +241,10 @@ func TestCanonicalKeyFile(t *testing.T) {
 }
 
 func TestKeyIDRefusesOtherKeys(t *testing.T) {
-	key, err := ecdsa.GenerateKey(elliptic.P521(), rand.Reader)
+	key, err := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
 	must(t, err)
 	if _, err := ca.KeyID(key.Public()); err == nil {
-		t.Error("P-521 has a key id")
+		t.Error("P-224 has a key id")
 	}
 	if _, err := ca.KeyID("no key"); err == nil {
 		t.Error("a string has a key id")

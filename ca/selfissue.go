@@ -125,16 +125,13 @@ func DefaultName(serial, suffix string) (string, error) {
 	return name, nil
 }
 
-// SPKI returns a public key as a DER SubjectPublicKeyInfo.
-func SPKI(pub crypto.PublicKey) ([]byte, error) { return x509.MarshalPKIXPublicKey(pub) }
-
 // KeyID returns a key's id, which is the SHA-256 hash of its SPKI.
 func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 	spki, err := SPKI(pub)
 	if err != nil {
 		return [32]byte{}, err
 	}
-	k, err := profile.ParseSPKI(spki)
+	k, err := profile.ParseCertifiedKey(spki)
 	if err != nil {
 		return [32]byte{}, err
 	}

@@ -106,7 +106,7 @@ func TestSelfIssueRefuses(t *testing.T) {
 		{"name twice", func(c *ca.SelfIssueConfig) { c.DNSNames = []string{"a.example", "a.example"} }, reason.SANDuplicate},
 		{"organisation too long", func(c *ca.SelfIssueConfig) { c.Organisation = strings.Repeat("x", 257) }, reason.NameForm},
 		{"26 years", func(c *ca.SelfIssueConfig) { c.NotAfter = noon.AddDate(26, 0, 0) }, reason.NotAfterTooFar},
-		{"P-521", func(c *ca.SelfIssueConfig) { c.Key = p521 }, reason.KeyUnknown},
+		{"P-521", func(c *ca.SelfIssueConfig) { c.Key = p521 }, reason.AlgorithmUnknown},
 		{"ends before it begins", func(c *ca.SelfIssueConfig) { c.NotAfter = noon.Add(-time.Hour) }, reason.TimeOrder},
 		{"before 1950", func(c *ca.SelfIssueConfig) { c.NotBefore = time.Date(1949, 1, 1, 0, 0, 0, 0, time.UTC) }, reason.TimeForm},
 		{"a hardware type where there is none", func(c *ca.SelfIssueConfig) { c.HardwareType = "1.3.6.1.4.1.32473.1" }, reason.SANKind},

@@ -1,6 +1,10 @@
 package ledger
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+)
 
 // OpCA registers an organisation's own CA, which then endorses the certificates that it issues. Registering the same
 // certificate again replaces the CA's namespaces and its Identifier. A CA without namespaces is retired: it no longer
@@ -39,7 +43,7 @@ func (a *CA) check() error {
 	switch {
 	case len(a.Certificate) == 0 || len(a.Certificate) > MaxCertificate:
 		return fmt.Errorf("invalid CA certificate size: %d bytes", len(a.Certificate))
-	case len(a.Possession) < 64 || len(a.Possession) > 1024:
+	case len(a.Possession) < 64 || len(a.Possession) > profile.MaxSignature:
 		return fmt.Errorf("invalid signature size: %d bytes", len(a.Possession))
 	case len(a.Namespaces) > MaxCANamespaces:
 		return fmt.Errorf("too many namespaces: %d", len(a.Namespaces))

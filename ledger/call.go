@@ -8,6 +8,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -93,11 +94,8 @@ func (c *Call) SignatureWork() (work uint64) {
 		return 0
 	}
 	for _, s := range c.Signed.Signatures {
-		if s.Alg == AlgES384 || s.Alg == AlgPS256 {
-			work += 8 * contract.SignatureWork // these take that much longer
-		} else {
-			work += contract.SignatureWork
-		}
+		a, _ := profile.ByCOSE(s.Alg)
+		work += max(a.Cost, 1) * contract.SignatureWork
 	}
 	return work
 }
@@ -121,7 +119,7 @@ func (c *Call) Check() error {
 		return fmt.Errorf("a call has at most %d detached signatures", MaxCallSignatures)
 	}
 	for _, s := range c.Signed.Signatures {
-		if len(s.SPKI) > maxSPKI || len(s.Signature) > 1024 {
+		if len(s.SPKI) > profile.MaxSPKI || len(s.Signature) > profile.MaxSignature {
 			return errors.New("a detached signature or its key is too large")
 		}
 	}

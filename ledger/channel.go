@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // OpChannel describes an additional channel of the consortium. In a proposal, it creates the channel. On its own,
@@ -38,7 +40,7 @@ type FurtherChannel struct {
 type Consent struct {
 	_         struct{} `cbor:",toarray"`
 	Alg       int64
-	Signature []byte // 64 to 1,024 bytes; ECDSA as r||s
+	Signature []byte // in the same form as a transaction's
 }
 
 // ConsentContext is the domain separation prefix of [Channel.ConsentMessage].
@@ -73,7 +75,7 @@ func (c *Channel) check() error {
 		if n == 0 || i > 0 && n <= c.Members[i-1] {
 			return fmt.Errorf("member number %d is zero, repeated or out of order", n)
 		}
-		if size := len(c.Consents[i].Signature); size < 64 || size > 1024 {
+		if size := len(c.Consents[i].Signature); size < 64 || size > profile.MaxSignature {
 			return fmt.Errorf("invalid consent signature size: %d bytes", size)
 		}
 	}

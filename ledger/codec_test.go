@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -175,7 +176,7 @@ func TestEnvelopeForm(t *testing.T) {
 		{"another protected header", build([]byte{}, empty, payload, one(sig(ledger.Encode(map[int]any{1: -8, 4: a, 5: 0})), sigs[1]))},
 		{"empty protected header", build([]byte{}, empty, payload, one(sig([]byte{}), sigs[1]))},
 		{"short signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, 63)}, sigs[1]))},
-		{"long signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, 1025)}, sigs[1]))},
+		{"long signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, profile.MaxSignature+1)}, sigs[1]))},
 		{"unprotected in a signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), map[int]any{1: -8}, make([]byte, 64)}, sigs[1]))},
 		{"version", change(map[uint64]any{1: 2})}, {"mode", change(map[uint64]any{4: 2})}, {"no operations", change(map[uint64]any{7: []any{}})},
 		{"too many operations", change(map[uint64]any{7: make([][32]byte, ledger.MaxOperations+1)})},
@@ -388,7 +389,7 @@ func TestBodyForm(t *testing.T) {
 	for name, raw := range map[string][]byte{
 		"neither": body(1, map[uint64]any{1: 1}), "both": body(1, map[uint64]any{1: 1, 2: []byte{1}, 3: h}), "empty certificate": body(1, map[uint64]any{1: 1, 2: []byte{}}),
 		"action 0": change(map[uint64]any{1: 0}), "action 4": change(map[uint64]any{1: 4}), "scope 0": change(map[uint64]any{2: 0}), "scope 7": change(map[uint64]any{2: 7}),
-		"no leaf": change(map[uint64]any{4: nil}), "a leaf with a key": change(map[uint64]any{2: 2}), "long SPKI": change(map[uint64]any{8: make([]byte, 2049)}),
+		"no leaf": change(map[uint64]any{4: nil}), "a leaf with a key": change(map[uint64]any{2: 2}), "long SPKI": change(map[uint64]any{8: make([]byte, profile.MaxSPKI+1)}),
 		"empty SPKI": change(map[uint64]any{8: []byte{}}), "one part": ledger.Encode([]any{1}), "nothing": nil,
 		"null arguments": ledger.Encode([]any{1, nil}), "arguments of another": body(2, map[uint64]any{1: 1, 2: []byte{1}}),
 	} {
@@ -457,14 +458,14 @@ func TestLifeForm(t *testing.T) {
 		_, _, err := ledger.ParseBody(ledger.Encode([]any{op, cbor.RawMessage(with(lifeBodies()[op], change))}))
 		wantCode(t, op.String(), err, reason.BadBody)
 	}
-	big := make([]byte, 2049)
+	big := make([]byte, profile.MaxSPKI+1)
 	of := ledger.Sum(big)
 	long(ledger.OpClaim, map[uint64]any{1: of[:], 3: big})
 	long(ledger.OpRekey, map[uint64]any{3: of[:], 7: big})
 	none := ledger.Sum(nil)
 	long(ledger.OpClaim, map[uint64]any{1: none[:], 3: []byte{}})
-	long(ledger.OpClaim, map[uint64]any{5: make([]byte, 1025)})
-	long(ledger.OpRekey, map[uint64]any{6: make([]byte, 1025)})
+	long(ledger.OpClaim, map[uint64]any{5: make([]byte, profile.MaxSignature+1)})
+	long(ledger.OpRekey, map[uint64]any{6: make([]byte, profile.MaxSignature+1)})
 }
 
 // TestProofMessage: every part of what a proof of possession is for changes it, and none can stand for another.

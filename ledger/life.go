@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // A LifeStep is an operation in a device's lifecycle: a rekey, transfer, activation, retirement or return.
@@ -108,14 +110,11 @@ func (*Retire) Op() Op { return OpRetire }
 // Op implements LifeStep.
 func (*Return) Op() Op { return OpReturn }
 
-// maxSPKI is the maximum size of an SPKI in an operation, in bytes.
-const maxSPKI = 2048
-
 func (a *Rekey) check() error {
 	if len(a.Certificate) == 0 {
 		return errors.New("no certificate")
 	}
-	if len(a.SPKI) > maxSPKI {
+	if len(a.SPKI) > profile.MaxSPKI {
 		return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
 	}
 	switch r := a.Rework; {
@@ -139,7 +138,7 @@ func (a *Claim) check() error {
 	if a.Alg == 0 {
 		return errors.New("the proof of possession has no algorithm")
 	}
-	if len(a.SPKI) == 0 || len(a.SPKI) > maxSPKI {
+	if len(a.SPKI) == 0 || len(a.SPKI) > profile.MaxSPKI {
 		return fmt.Errorf("invalid size of the public key: %d bytes", len(a.SPKI))
 	}
 	return checkProof(a.Proof)
@@ -150,7 +149,7 @@ func (*Retire) check() error   { return nil }
 func (*Return) check() error   { return nil }
 
 func checkProof(sig []byte) error {
-	if n := len(sig); n < 64 || n > 1024 {
+	if n := len(sig); n < 64 || n > profile.MaxSignature {
 		return fmt.Errorf("invalid size of the proof of possession: %d bytes", n)
 	}
 	return nil

@@ -3,7 +3,7 @@ package ledger
 // Protocol limits. Sizes are in bytes, and parsers check them before they allocate or decode.
 const (
 	MaxEnvelope    = 49_152  // one signed transaction without its bodies
-	MaxBody        = 16_384  // one operation body
+	MaxBody        = 40_960  // one operation body
 	MaxOperations  = 1_024   // operations in a transaction; submissions in a block
 	MaxSubmission  = 491_520 // envelope and bodies: 480 KiB
 	MaxBlock       = 524_288 // signed header and submissions: 512 KiB
@@ -11,7 +11,7 @@ const (
 	MaxSigners     = 16
 	MaxLeafless    = 256    // transactions in a block that have no log entry
 	MaxRuns        = 1_000  // status runs listed in one operation's effects
-	MaxCertificate = 8_192  // DER
+	MaxCertificate = 10_240 // DER
 	MaxNamespaces  = 8      // namespaces that the names of one certificate may span
 	MaxExtra       = 49_000 // extra data of a tlog-proof; other parsers limit lines to 64 KiB
 	MaxMembers     = 16

@@ -3,7 +3,6 @@ package ledger
 import (
 	"bytes"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -180,17 +179,4 @@ func (o *Offer) checkForm() error {
 		return reason.New(reason.TooLarge, "the offer: more than %d bytes", MaxSubmission)
 	}
 	return nil
-}
-
-// ProofBytes converts a signature over a [ProofMessage] to the form that operations use. It converts a DER-encoded
-// ECDSA signature, as produced by OpenSSL and most hardware, to r||s, and returns other signatures unchanged. size is
-// the length of r and of s in bytes: 32 for P-256, 48 for P-384, and 0 for other keys.
-func ProofBytes(sig []byte, size int) ([]byte, error) {
-	switch {
-	case size == 0 || len(sig) == 2*size:
-		return sig, nil
-	case len(sig) == 0:
-		return nil, errors.New("no signature")
-	}
-	return rawECDSA(sig, size)
 }

@@ -134,25 +134,6 @@ func tooLarge(t *testing.T) []byte {
 	return ledger.NewOffer(ledger.Tx{Expiry: 1}, bodies, ids).Format()
 }
 
-func TestProofBytes(t *testing.T) {
-	der := []byte{0x30, 6, 2, 1, 5, 2, 1, 7}
-	want := make([]byte, 64)
-	want[31], want[63] = 5, 7
-	for _, in := range [][]byte{der, want} {
-		if got, err := ledger.ProofBytes(in, 32); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%x: %x %v", in, got, err)
-		}
-	}
-	if got, err := ledger.ProofBytes(der, 0); err != nil || !bytes.Equal(got, der) {
-		t.Errorf("of another key: %x %v", got, err)
-	}
-	for _, in := range [][]byte{nil, {0x30}, append(der, 0), want[:63]} {
-		if got, err := ledger.ProofBytes(in, 32); err == nil {
-			t.Errorf("%x: %x", in, got)
-		}
-	}
-}
-
 func FuzzParseOffer(f *testing.F) {
 	o, signers := anOffer(f)
 	f.Add(o.Format())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -176,7 +177,7 @@ const (
 // LineKey registers a line key, which is a factory's signing key, or a service key (see [LineKey.IsService]).
 type LineKey struct {
 	Owner      OrgID    `cbor:"1,keyasint"`
-	SPKI       []byte   `cbor:"2,keyasint"`           // P-256, P-384 or Ed25519
+	SPKI       []byte   `cbor:"2,keyasint"`           // P-256, P-384, Ed25519 or ML-DSA
 	Alg        int64    `cbor:"3,keyasint"`           // COSE algorithm of Possession
 	Possession []byte   `cbor:"4,keyasint"`           // signature over PossessionMessage
 	Namespaces []OrgID  `cbor:"5,keyasint"`           // at most 16; at least 1 with RightPublish
@@ -358,7 +359,7 @@ func checkBody(args any) error {
 		if (a.Scope == ScopeCertificate) != (a.Leaf != nil) {
 			return errors.New("a log index is required for the scope certificate, and not allowed for other scopes")
 		}
-		if len(a.SPKI) > maxSPKI {
+		if len(a.SPKI) > profile.MaxSPKI {
 			return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
 		}
 	case *Call:

@@ -2,86 +2,39 @@ package ledger
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/rsa"
-	"crypto/sha256"
-	"crypto/sha512"
-	"errors"
 	"fmt"
-	"math/big"
 
-	"golang.org/x/crypto/cryptobyte"
-	"golang.org/x/crypto/cryptobyte/asn1"
+	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 type keySigner struct {
-	key  crypto.Signer
-	id   Hash
-	alg  int64
-	size int // length of r and of s in bytes; 0 unless the key is ECDSA
+	key       crypto.Signer
+	id        Hash
+	algorithm profile.Algorithm
 }
 
-// NewSigner returns a Signer for key, whose DER SubjectPublicKeyInfo is spki. The key must be P-256, P-384, Ed25519, or
-// RSA with at least 2048 bits. It may be held in hardware.
+// NewSigner returns a Signer for key, whose DER SubjectPublicKeyInfo is spki. The key may be of any kind that
+// profile.Algorithms lists, and it may be held in hardware.
 func NewSigner(key crypto.Signer, spki []byte) (Signer, error) {
-	s := &keySigner{key: key, id: Sum(spki)}
-	switch pub := key.Public().(type) {
-	case *ecdsa.PublicKey:
-		switch pub.Curve.Params().BitSize {
-		case 256:
-			s.alg, s.size = AlgES256, 32
-		case 384:
-			s.alg, s.size = AlgES384, 48
-		default:
-			return nil, fmt.Errorf("no transaction algorithm for curve %s", pub.Curve.Params().Name)
-		}
-	case ed25519.PublicKey:
-		s.alg = AlgEdDSA
-	case *rsa.PublicKey:
-		if pub.N.BitLen() < 2048 {
-			return nil, fmt.Errorf("the RSA key has %d bits, but at least 2048 are required", pub.N.BitLen())
-		}
-		s.alg = AlgPS256
-	default:
-		return nil, fmt.Errorf("no transaction algorithm for a key of type %T", pub)
+	public, err := profile.ParseCertifiedKey(spki)
+	if err != nil {
+		return nil, fmt.Errorf("the key cannot sign transactions: %v", err) // %v drops the reason code, because no node refused
 	}
-	return s, nil
+	return &keySigner{key, Sum(spki), public.Kind.Algorithm()}, nil
 }
 
 func (s *keySigner) KeyID() Hash { return s.id }
-func (s *keySigner) Alg() int64  { return s.alg }
+func (s *keySigner) Alg() int64  { return s.algorithm.COSE }
 
-func (s *keySigner) SignCOSE(tbs []byte) ([]byte, error) {
-	switch s.alg {
-	case AlgEdDSA:
-		return s.key.Sign(rand.Reader, tbs, crypto.Hash(0))
-	case AlgPS256:
-		d := sha256.Sum256(tbs)
-		return s.key.Sign(rand.Reader, d[:], &rsa.PSSOptions{SaltLength: rsa.PSSSaltLengthEqualsHash, Hash: crypto.SHA256})
-	}
-	h, digest := crypto.SHA256, func() []byte { d := sha256.Sum256(tbs); return d[:] }
-	if s.alg == AlgES384 {
-		h, digest = crypto.SHA384, func() []byte { d := sha512.Sum384(tbs); return d[:] }
-	}
-	der, err := s.key.Sign(rand.Reader, digest(), h)
-	if err != nil {
-		return nil, err
-	}
-	return rawECDSA(der, s.size)
-}
+func (s *keySigner) SignCOSE(tbs []byte) ([]byte, error) { return s.algorithm.SignCOSE(s.key, tbs) }
 
-// rawECDSA converts a DER-encoded ECDSA signature to r||s, where r and s have size bytes each.
-func rawECDSA(der []byte, size int) ([]byte, error) {
-	var r, t big.Int
-	in, seq := cryptobyte.String(der), cryptobyte.String(nil)
-	if !in.ReadASN1(&seq, asn1.SEQUENCE) || !in.Empty() || !seq.ReadASN1Integer(&r) || !seq.ReadASN1Integer(&t) || !seq.Empty() ||
-		r.Sign() <= 0 || t.Sign() <= 0 || r.BitLen() > 8*size || t.BitLen() > 8*size {
-		return nil, errors.New("the key returned a malformed ECDSA signature")
+// EnvelopeRoom returns how many bytes a submission needs at most besides its bodies and their digests, if it has one
+// signature for each of the COSE algorithms algs.
+func EnvelopeRoom(algs ...int64) int {
+	size := 512
+	for _, alg := range algs {
+		a, _ := profile.ByCOSE(alg)
+		size += 96 + a.SignatureSize // the key's id is in the payload and in the signature's header
 	}
-	out := make([]byte, 2*size)
-	r.FillBytes(out[:size])
-	t.FillBytes(out[size:])
-	return out, nil
+	return size
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -54,11 +55,11 @@ type coseSignature struct {
 }
 
 type coseHeader struct {
-	Alg int64 `cbor:"1,keyasint"` // -7 ES256, -35 ES384, -8 EdDSA, -37 PS256
+	Alg int64 `cbor:"1,keyasint"` // see profile.Algorithms
 	KID Hash  `cbor:"4,keyasint"` // SHA-256 of the SPKI
 }
 
-// Algorithms of transaction signatures (RFC 9053 section 2, RFC 8230 section 2).
+// The usual algorithms of transaction signatures (RFC 9053 section 2, RFC 8230 section 2). profile.Algorithms has all.
 const (
 	AlgES256 int64 = -7
 	AlgES384 int64 = -35
@@ -180,12 +181,10 @@ func (e *Envelope) checkForm(env *envelope, p Purpose) error {
 		if h.KID != id {
 			return errors.New("signatures not in the order of the signers")
 		}
-		switch h.Alg {
-		case AlgES256, AlgES384, AlgEdDSA, AlgPS256:
-		default:
+		if _, ok := profile.ByCOSE(h.Alg); !ok {
 			return fmt.Errorf("unsupported algorithm %d", h.Alg)
 		}
-		if n := len(s.Signature); n < 64 || n > 1024 {
+		if n := len(s.Signature); n < 64 || n > profile.MaxSignature {
 			return fmt.Errorf("invalid signature size: %d bytes", n)
 		}
 		e.Signatures = append(e.Signatures, Signature{KeyID: id, Alg: h.Alg,

@@ -58,7 +58,7 @@ const (
 )
 
 var certificates = []Reason{
-	{DERTooLarge, "der-too-large", "The certificate is larger than 8,192 bytes; use fewer or shorter names."},
+	{DERTooLarge, "der-too-large", "The certificate is larger than 10,240 bytes; use fewer or shorter names."},
 	{DERTruncated, "der-truncated", "The DER data is truncated. Send the whole certificate."},
 	{DERLength, "der-length", "A length is indefinite or not in its shortest form; encode the certificate in DER, not BER."},
 	{DERTag, "der-tag", "A DER element has an unexpected type."},
@@ -66,8 +66,8 @@ var certificates = []Reason{
 	{DERValue, "der-value", "An INTEGER, BOOLEAN, BIT STRING or OBJECT IDENTIFIER is not valid DER."},
 	{CertVersion, "certificate-version", "Only X.509 version 3 is accepted; version 1 has no extensions."},
 	{SerialNumberForm, "serial-number-form", "The certificate's serial number must be positive and have 1 to 20 octets."},
-	{AlgorithmUnknown, "algorithm-unknown", "The signature algorithm is not accepted. Use ECDSA or RSA (PKCS#1 v1.5) with SHA-256 or SHA-384, or Ed25519."},
-	{AlgorithmParameters, "algorithm-parameters", "Algorithm parameters must be absent for ECDSA and Ed25519 signatures and Ed25519 keys, and NULL for RSA."},
+	{AlgorithmUnknown, "algorithm-unknown", "The signature algorithm is not accepted. Use ECDSA or RSA (PKCS#1 v1.5) with SHA-256 or SHA-384, Ed25519 or ML-DSA."},
+	{AlgorithmParameters, "algorithm-parameters", "Algorithm parameters must be absent for ECDSA signatures, Ed25519 and ML-DSA, and NULL for RSA."},
 	{AlgorithmMismatch, "algorithm-mismatch", "The signature algorithms inside and outside the signed part differ."},
 	{NameForm, "name-form", "A distinguished name must be well formed and not empty, with one attribute per RDN and no repeated type. A device's subject must not have an emailAddress."},
 	{IssuerNotSubject, "issuer-not-subject", "The issuer and subject of a self-issued certificate must be identical."},
@@ -77,7 +77,7 @@ var certificates = []Reason{
 	{ExtensionDuplicate, "extension-duplicate", "An extension appears twice."},
 	{ExtensionForm, "extension-form", "An extension is malformed, or critical where it must not be."},
 	{ExtensionNotAllowed, "extension-not-allowed", "The profile does not allow this extension. Remove it."},
-	{KeyUnknown, "key-unknown", "The public key is not P-256 or P-384 (as a named curve), Ed25519 or RSA."},
+	{KeyUnknown, "key-unknown", "The public key is not P-256 or P-384 (as a named curve), Ed25519, RSA or ML-DSA."},
 	{KeyForm, "key-form", "The public key is malformed. It must have the right length, and a point must be uncompressed and on its curve."},
 	{KeyWeak, "key-weak", "The key is known to be weak, or its RSA exponent is not 65537. Generate a new key."},
 	{SelfSignature, "self-signature", "The certificate's signature does not verify with its own key."},

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -142,8 +143,8 @@ func (s *suite) inclusion() {
 	s.add("a certificate with a byte more", bad, func(v *vector) { v.Cert = append(slices.Clone(v.Cert), 0) })
 	s.add("a certificate with a byte less", bad, func(v *vector) { v.Cert = v.Cert[:len(v.Cert)-1] })
 	s.add("no certificate", "bad-certificate-file", func(v *vector) { v.Cert = nil })
-	s.add("a certificate at the limit", bad, func(v *vector) { v.Cert = make([]byte, 8192) })
-	s.add("a certificate over the limit", "bad-certificate-file", func(v *vector) { v.Cert = make([]byte, 8193) })
+	s.add("a certificate at the limit", bad, func(v *vector) { v.Cert = make([]byte, ledger.MaxCertificate) })
+	s.add("a certificate over the limit", "bad-certificate-file", func(v *vector) { v.Cert = make([]byte, ledger.MaxCertificate+1) })
 	s.add("no certificate, the whole entry in the receipt", "bad-certificate-file", func(v *vector) {
 		leaf := w.leafOf["ACME-A"]
 		v.Receipt = w.receiptOf(leaf, w.size(), v.Cert).do(func(d *draft) { d.receipt.Before, d.receipt.After = w.leaves[leaf], []byte{} })

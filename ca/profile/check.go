@@ -34,10 +34,10 @@ func (p *Profile) checkStrictly(c *Certificate, now int64, g Grant) error {
 }
 
 func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
-	if c.Key.Kind == SM2 && !c.issued { // Parse has checked that the signature is SM2 with SM3
-		if !g.SM2 {
-			return errNoSM2()
-		}
+	switch {
+	case c.Key.Kind == SM2 && !g.SM2:
+		return errNoSM2()
+	case c.Key.Kind == SM2 || c.Key.Kind.PostQuantum(): // Parse has checked that the signature algorithm fits
 		return nil
 	}
 	i := slices.IndexFunc(p.Keys, func(r KeyRule) bool { return r.Kind == c.Key.Kind })
@@ -102,7 +102,7 @@ func (p *Profile) keyUsage(c *Certificate) *reason.Error {
 		return reason.New(reason.KeyUsageForm, "%s is missing", (p.KeyUsageMust &^ c.KeyUsage).list())
 	case c.KeyUsage&^(p.KeyUsageMust|p.KeyUsageMay) != 0:
 		return reason.New(reason.KeyUsageForm, "the profile %s does not allow %s", p.Name, (c.KeyUsage &^ (p.KeyUsageMust | p.KeyUsageMay)).list())
-	case p.KeyUsageFits && c.KeyUsage&^usable(c.Key.Kind) != 0:
+	case (p.KeyUsageFits || c.Key.Kind.PostQuantum()) && c.KeyUsage&^usable(c.Key.Kind) != 0: // RFC 9881 section 5
 		return reason.New(reason.KeyUsageForm, "%s is not possible with a %s key", (c.KeyUsage &^ usable(c.Key.Kind)).list(), c.Key.Kind)
 	}
 	return nil

@@ -5,7 +5,7 @@
 // Self-issued certificates must be strict DER, so each has one encoding. CA certificates and the certificates that CAs
 // issue are read leniently, because installed certificates cannot be changed.
 //
-// The package never panics and reads at most 8,192 bytes. Every refusal is a *reason.Error. Its code is the result; its
+// The package never panics and reads at most 10,240 bytes. Every refusal is a *reason.Error. Its code is the result; its
 // detail names the offending value for people and may be reworded.
 //
 // It must never import crypto/x509 or encoding/asn1, whose acceptance changes between Go releases, and must never

@@ -211,7 +211,7 @@ func TestSM2(t *testing.T) {
 	must(t, err)
 	s := good(t, ed(t), Ed25519Sig)
 	point := slices.Concat([]byte{0, 4}, key.X.FillBytes(make([]byte, 32)), key.Y.FillBytes(make([]byte, 32)))
-	s.sigAlg, s.spki = tlv(tagSequence, oid(oidSM2WithSM3)), tlv(tagSequence, str(keySM2), tlv(tagBitString, point))
+	s.sigAlg, s.spki = tlv(tagSequence, oid(oidIn(sigSM2))), tlv(tagSequence, str(keySM2), tlv(tagBitString, point))
 	unsigned, err := Parse(s.build(t))
 	must(t, err)
 	for id, want := range map[string]reason.Code{sm2DefaultID: 0, "somebody else": reason.SelfSignature} {

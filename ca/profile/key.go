@@ -2,6 +2,7 @@ package profile
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -12,41 +13,10 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// KeyKind is a kind of public key.
-type KeyKind uint8
-
-// Supported kinds of key.
-const (
-	P256 KeyKind = iota + 1
-	P384
-	Ed25519
-	RSA
-	P521 // only in CA certificates and in those that CAs issue
-	SM2  // only in certificates, and only with Grant.SM2
-)
-
-func (k KeyKind) String() string {
-	switch k {
-	case P256:
-		return "P-256"
-	case P384:
-		return "P-384"
-	case Ed25519:
-		return "Ed25519"
-	case RSA:
-		return "RSA"
-	case P521:
-		return "P-521"
-	case SM2:
-		return "SM2"
-	}
-	return "unknown key"
-}
-
 // PublicKey is a key read from a strict SubjectPublicKeyInfo. Its methods are safe for concurrent use.
 type PublicKey struct {
 	Kind KeyKind
-	Bits int    // size of the curve or the modulus
+	Bits int    // size of the curve, the modulus or the ML-DSA key
 	SPKI []byte // DER of SubjectPublicKeyInfo
 	Raw  []byte // content of its BIT STRING, without the octet that counts unused bits
 
@@ -58,23 +28,19 @@ type PublicKey struct {
 // ID returns the key id, which is the SHA-256 hash of the SPKI.
 func (k *PublicKey) ID() [32]byte { return sha256.Sum256(k.SPKI) }
 
-// AlgorithmIdentifiers of public keys (RFC 5480 section 2.1.1, RFC 8410 section 3, RFC 3279 section 2.3.1). They are
-// compared as complete DER, because only one encoding of each is accepted.
-const (
-	keyP256    = "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07"
-	keyP384    = "\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22"
-	keyP521    = "\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x23"
-	keySM2     = "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x81\x1c\xcf\x55\x01\x82\x2d"
-	keyEd25519 = "\x30\x05\x06\x03\x2b\x65\x70"
-	keyRSA     = "\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00"
-
-	oidECPublicKey   OID = "\x2a\x86\x48\xce\x3d\x02\x01"
-	oidEd25519       OID = "\x2b\x65\x70"
-	oidRSAEncryption OID = "\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01"
-)
-
-// maxSPKI is the maximum size of a SubjectPublicKeyInfo in bytes. It is enough for RSA 8192.
-const maxSPKI = 1200
+// Public returns the key in the form of its library. An SM2 key is an *ecdsa.PublicKey, and an ML-DSA key is from
+// filippo.io/mldsa.
+func (k *PublicKey) Public() crypto.PublicKey {
+	switch k.Kind.Algorithm().family {
+	case familyEd25519:
+		return ed25519.PublicKey(k.Raw)
+	case familyRSA:
+		return k.rsa
+	case familyMLDSA:
+		return k.mldsa()
+	}
+	return k.ecdsa
+}
 
 // Limits on the size of an RSA modulus, in bits. Larger keys would make a block too slow to validate.
 const (
@@ -83,7 +49,7 @@ const (
 )
 
 // ParseSPKI reads a SubjectPublicKeyInfo: P-256 and P-384 as uncompressed points on named curves, Ed25519 in
-// canonical form, and RSA of 2048 to 8192 bits with the exponent 65537. Keys known to be breakable are refused.
+// canonical form, ML-DSA, and RSA of 2048 to 8192 bits with the exponent 65537. Keys known to be breakable are refused.
 // Every error is a *reason.Error. The result aliases spki.
 func ParseSPKI(spki []byte) (*PublicKey, error) { return parseSPKI(spki, 0, ledgerKeys) }
 
@@ -102,7 +68,7 @@ const (
 
 // parseSPKI parses a key of the given set. at is its offset in the certificate, for error messages.
 func parseSPKI(spki []byte, at int, set keySet) (*PublicKey, error) {
-	if len(spki) > maxSPKI {
+	if len(spki) > MaxSPKI {
 		return nil, reason.New(reason.KeyForm, "SubjectPublicKeyInfo of %d bytes", len(spki))
 	}
 	d := &der{rest: spki, at: at}
@@ -114,23 +80,21 @@ func parseSPKI(spki []byte, at int, set keySet) (*PublicKey, error) {
 	if d.err != nil {
 		return nil, d.err
 	}
-	k := &PublicKey{SPKI: spki, Raw: raw}
+	k := &PublicKey{Kind: KindOf(algorithm), SPKI: spki, Raw: raw}
 	var fault *reason.Error
-	switch a := string(algorithm); {
-	case a == keyP521 && set >= certifiedKeys:
-		fault = k.point(P521, elliptic.P521())
-	case a == keySM2 && set >= selfIssuedKeys:
+	switch a := k.Kind.Algorithm(); {
+	case a.Kind == 0 || a.set > set:
+		fault = unknownKey(content)
+	case a.family == familyECDSA:
+		fault = k.point()
+	case a.family == familySM2:
 		fault = k.sm2Point()
-	case a == keyP256:
-		fault = k.point(P256, elliptic.P256())
-	case a == keyP384:
-		fault = k.point(P384, elliptic.P384())
-	case a == keyEd25519:
+	case a.family == familyEd25519:
 		fault = k.edwards()
-	case a == keyRSA:
+	case a.family == familyRSA:
 		fault = k.modulus(set)
 	default:
-		fault = unknownKey(content)
+		fault = k.lattice()
 	}
 	if fault != nil {
 		return nil, fault
@@ -146,22 +110,31 @@ func unknownKey(algorithm []byte) *reason.Error {
 	switch {
 	case d.err != nil:
 		return reason.New(d.err.Code, "in the key's algorithm identifier")
-	case oid == oidECPublicKey:
+	case oid == oidIn(keyP256):
 		if curve := d.oid(); d.err == nil {
 			return reason.New(reason.KeyUnknown, "the curve %s", describe(curve))
 		}
 		return reason.New(reason.KeyUnknown, "a curve with explicit parameters")
-	case oid == oidEd25519, oid == oidRSAEncryption:
-		return reason.New(reason.AlgorithmParameters, "the key algorithm %s has the parameters %x", oid, d.rest)
+	}
+	for _, a := range Algorithms() {
+		if oid == oidIn(a.Identifier) {
+			return reason.New(reason.AlgorithmParameters, "the key algorithm %s has the parameters %x", oid, d.rest)
+		}
 	}
 	return reason.New(reason.KeyUnknown, "%s", describe(oid))
 }
 
-func (k *PublicKey) point(kind KeyKind, curve elliptic.Curve) *reason.Error {
-	k.Kind, k.Bits = kind, curve.Params().BitSize
+// Curve returns the curve of an ECDSA key, and nil for other kinds.
+func (k KeyKind) Curve() elliptic.Curve {
+	return map[KeyKind]elliptic.Curve{P256: elliptic.P256(), P384: elliptic.P384(), P521: elliptic.P521()}[k]
+}
+
+func (k *PublicKey) point() *reason.Error {
+	curve := k.Kind.Curve()
+	k.Bits = curve.Params().BitSize
 	pub, err := ecdsa.ParseUncompressedPublicKey(curve, k.Raw)
 	if err != nil {
-		return reason.New(reason.KeyForm, "not an uncompressed point on %s", kind)
+		return reason.New(reason.KeyForm, "not an uncompressed point on %s", k.Kind)
 	}
 	k.ecdsa = pub
 	return nil
@@ -170,7 +143,7 @@ func (k *PublicKey) point(kind KeyKind, curve elliptic.Curve) *reason.Error {
 // edwards checks an Ed25519 key. It does not decode the point, because no signature verifies under a key that is off
 // the curve.
 func (k *PublicKey) edwards() *reason.Error {
-	k.Kind, k.Bits = Ed25519, 256
+	k.Bits = 256
 	switch {
 	case len(k.Raw) != ed25519.PublicKeySize:
 		return reason.New(reason.KeyForm, "Ed25519 key of %d octets", len(k.Raw))
@@ -184,7 +157,6 @@ func (k *PublicKey) edwards() *reason.Error {
 }
 
 func (k *PublicKey) modulus(set keySet) *reason.Error {
-	k.Kind = RSA
 	d := &der{rest: k.Raw}
 	seq := d.inside(tagSequence)
 	n, e := seq.integer(), seq.integer()

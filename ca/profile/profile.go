@@ -16,6 +16,7 @@ type Profile struct {
 	ID   uint16 // used in transactions; never reused
 	Name string // lower case, stable
 
+	// Every profile also accepts ML-DSA, and SM2 with its grant.
 	Keys    []KeyRule // accepted kinds of key, each listed once
 	SigAlgs []SigAlg  // accepted signature algorithms
 

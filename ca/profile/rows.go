@@ -5,8 +5,8 @@ package profile
 // hour is in seconds.
 const hour = 60 * 60
 
-// allSigAlgs returns the signature algorithms for all kinds of key. Parse checks that the algorithm matches the
-// certificate's key.
+// allSigAlgs returns the signature algorithms for all kinds of key that a profile can list. Parse checks that the
+// algorithm matches the certificate's key.
 func allSigAlgs() []SigAlg {
 	return []SigAlg{ECDSAWithSHA256, ECDSAWithSHA384, Ed25519Sig, RSAPKCS1SHA256, RSAPKCS1SHA384}
 }

@@ -19,7 +19,7 @@ func errNoSM2() *reason.Error {
 }
 
 func (k *PublicKey) sm2Point() *reason.Error {
-	k.Kind, k.Bits = SM2, 256
+	k.Bits = 256
 	pub, err := sm2.NewPublicKey(k.Raw)
 	if err != nil || len(k.Raw) != 65 {
 		return reason.New(reason.KeyForm, "not an uncompressed point on the SM2 curve")

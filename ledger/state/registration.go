@@ -153,7 +153,7 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	needsGrant := l.Rights&ledger.RightPublish != 0
 	switch {
 	case key.Kind == profile.RSA:
-		return reason.New(reason.RegistrationForm, "a line key must be P-256, P-384 or Ed25519")
+		return reason.New(reason.RegistrationForm, "a line key must be P-256, P-384, Ed25519 or ML-DSA")
 	case !key.VerifyCOSE(l.Alg, ledger.PossessionMessage(l.Owner, l.SPKI), l.Possession):
 		return reason.New(reason.LineKeyPossession, "")
 	case r.orgs[l.Owner] == nil:

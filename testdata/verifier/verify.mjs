@@ -107,18 +107,18 @@ const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: b
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
   { 7: hash, 8: row(uint(), many(uint(), 1, 16)) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
-const published = table({ 1: uint() }, { 2: bstr(1, 16384), 3: hash, 4: hash, 5: flag });
+const published = table({ 1: uint() }, { 2: bstr(1, 40960), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
 const operation = (type, ...numbers) => (v) => Array.isArray(v) && v.length === 2 && numbers.some((n) => v[0] === BigInt(n)) && type(v[1]);
 const either = (...types) => (v) => types.some((t) => t(v));
-const replacing = { 1: uint(), 2: bstr(1, 16384), 3: hash, 4: uint() };
-const rekeyed = table({ ...replacing, 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 1024) }, { 7: bstr(1, 2048), 8: hash, 9: hash });
+const replacing = { 1: uint(), 2: bstr(1, 40960), 3: hash, 4: uint() };
+const rekeyed = table({ ...replacing, 5: uint(-(1n << 63n), (1n << 63n) - 1n), 6: bstr(64, 4627) }, { 7: bstr(1, 2614), 8: hash, 9: hash });
 const reworked = table({ ...replacing, 8: hash, 10: table({ 1: bstr(20, 20) }, { 2: many(hash, 1, 40), 3: flag }) }, { 9: hash });
 const REKEY = operation((v) => (rekeyed(v) && v.get(5) !== 0n) || (reworked(v) && (!v.get(10).has(3) || v.has(9))), 3);
-const issued = table({ 1: hash, 2: bstr(1, 16384), 3: hash }, { 4: hash });
+const issued = table({ 1: hash, 2: bstr(1, 40960), 3: hash }, { 4: hash });
 const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) && !(v.has(3) && v.has(4)) && (!v.has(5) || v.has(4)), 1),
   REKEY, operation(issued, 9));
-const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048) });
+const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614) });
 const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));
 const VOTE = row(uint(69, 69), table({ 1: uint(), 2: uint(1, 3), 3: hash }, { 4: many(row(hash, bstr()), 1, 16) }));
@@ -336,7 +336,7 @@ function status(policy, file, leaf) {
     need(bits === 3, "cause-status-mismatch");
     return { bits, time: p.time, cuts: [] };
   }
-  const body = decode(op.get(3), (v) => CHANGE(v) || VOTE(v) || CUT(v), "bad-cause", 16384), changes = body[0] < 69n;
+  const body = decode(op.get(3), (v) => CHANGE(v) || VOTE(v) || CUT(v), "bad-cause", 40960), changes = body[0] < 69n;
   need(at !== leaf, "bad-cause");
   const runs = (op.get(4).get(5) ?? []).filter(([first, count]) => changes && first <= leaf && leaf - first < count);
   const cuts = (op.get(4).get(20) ?? []).filter((cut) => !changes && cut[2] <= leaf && leaf < at);
@@ -386,10 +386,10 @@ function targetOf(effects, scope) {
 export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publishedOnly) {
   try {
     const policy = parsePolicy(policyFile, now);
-    need(cert.length >= 1 && cert.length <= 8192, "bad-certificate-file");
+    need(cert.length >= 1 && cert.length <= 10240, "bad-certificate-file");
     const p = proof(policy, receipt, RECEIPT, (x) => Buffer.concat([x.get(2), cert, x.get(3)]));
     const op = decode(p.entry, OPERATION, "not-a-publication")[2];
-    const publication = decode(op.get(3), PUBLISH, "not-a-publication", 16384)[1];
+    const publication = decode(op.get(3), PUBLISH, "not-a-publication", 40960)[1];
     need(publication.get(2)?.equals(cert), "wrong-certificate");
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");

@@ -60,7 +60,7 @@ table = lambda must, may: lambda v: must.keys() <= v.keys() <= {*must, *may} and
 HASH, ID, TEXT, FLAG = bstr(32, 32), bstr(16, 16), lambda v: type(v) is str, lambda v: v is TRUE
 CALL = table({1: uint(), 2: TEXT, 3: uint()}, {4: uint(1, 65535), 5: bstr(1), 6: many(row(TEXT, bstr()), 1)})
 WRITE = row(uint(1, 1), uint(5, 5), table({1: uint(), 2: TEXT, 3: bstr(0, 128), 6: uint()}, {4: bstr(1, 16384), 5: uint(1)}))
-OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 16384), 4: table(
+OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 40960), 4: table(
     {10: uint(), 13: uint()}, {
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
@@ -76,15 +76,15 @@ def body(rule, *ops):
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
     whole.ops = ops
     return whole
-STEP = {1: uint(), 2: bstr(1, 16384), 3: HASH, 4: uint()}
-PROVED = table({**STEP, 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 1024)}, {7: bstr(1, 2048), 8: HASH, 9: HASH})
+STEP = {1: uint(), 2: bstr(1, 40960), 3: HASH, 4: uint()}
+PROVED = table({**STEP, 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 4627)}, {7: bstr(1, 2614), 8: HASH, 9: HASH})
 REWORKED = table({**STEP, 8: HASH, 10: table({1: bstr(20, 20)}, {2: many(HASH, 1, 40), 3: FLAG})}, {9: HASH})
 REKEY = body(lambda v: PROVED(v) and v[5] != 0 or REWORKED(v) and (3 not in v[10] or 9 in v), 3)
-ISSUE = table({1: HASH, 2: bstr(1, 16384), 3: HASH}, {4: HASH})
-PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 16384), 3: HASH, 4: HASH, 5: FLAG})(v)
+ISSUE = table({1: HASH, 2: bstr(1, 40960), 3: HASH}, {4: HASH})
+PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 40960), 3: HASH, 4: HASH, 5: FLAG})(v)
     and (2 in v) != (3 in v) and not {3, 4} <= v.keys() and (5 not in v or 4 in v), 1), REKEY, body(ISSUE, 9))
 CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: uint()}, {
-    4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2048)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
+    4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))
 VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()), 1, 16)}), 69)
 CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
@@ -262,7 +262,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
     """Returns "good", "published" or the slug of the first failed check. Times are in seconds."""
     try:
         policy = parse_policy(policy, now)
-        need(1 <= len(cert) <= 8192, "bad-certificate-file")  # check
+        need(1 <= len(cert) <= 10240, "bad-certificate-file")  # check
         x, leaf, *_ = proof(policy, receipt_file, RECEIPT, lambda x: x[2] + cert + x[3])
         published = decode(x[2] + cert + x[3], OPERATION, "not-a-publication")[2]
         need(decode(published[3], PUBLISH, "not-a-publication")[1].get(2) == cert, "wrong-certificate")  # check

@@ -27,7 +27,7 @@ func (p *possession) flags(cmd *cobra.Command, flag, whose string) {
 	f := cmd.Flags()
 	f.StringVar(&p.key, flag, "", "file with "+whose+" private key")
 	f.StringVar(&p.challenge, "challenge", "", "write a challenge for "+whose+" key to this file, and submit nothing")
-	f.StringVar(&p.proof, "proof", "", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA as DER or r||s)")
+	f.StringVar(&p.proof, "proof", "", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA and SM2 as DER or r||s)")
 }
 
 // given returns how many of the three flags are set. Exactly one must be.
@@ -40,11 +40,6 @@ func (p *possession) given() (n int) {
 	return n
 }
 
-var coseAlgs = map[profile.KeyKind]struct {
-	alg  int64
-	size int // the size of each of r and s in bytes
-}{profile.P256: {ledger.AlgES256, 32}, profile.P384: {ledger.AlgES384, 48}, profile.Ed25519: {ledger.AlgEdDSA, 0}, profile.RSA: {ledger.AlgPS256, 0}}
-
 // sign returns the signature of message by the key spki. With --challenge it writes message to that file instead, and
 // done is false.
 func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done bool, err error) {
@@ -56,14 +51,16 @@ func (p *possession) sign(message, spki []byte) (alg int64, sig []byte, done boo
 		return 0, nil, false, err
 	}
 	if p.proof != "" {
-		if sig, err = input.ReadSmall(p.proof, 2048); err != nil {
+		if sig, err = input.ReadSmall(p.proof, profile.MaxSignature); err != nil {
 			return 0, nil, false, err
 		}
-		way := coseAlgs[key.Kind]
-		if sig, err = ledger.ProofBytes(sig, way.size); err != nil || !key.VerifyCOSE(way.alg, message, sig) {
+		if converted, err := key.Kind.Algorithm().ToCOSE(sig); err == nil {
+			sig = converted
+		}
+		if !key.VerifyCOSE(key.COSE(), message, sig) {
 			return 0, nil, false, reason.New(reason.PossessionProof, "%s", p.proof)
 		}
-		return way.alg, sig, true, nil
+		return key.COSE(), sig, true, nil
 	}
 	s, own, err := input.ReadSigner(p.key)
 	if err != nil {
