@@ -1,4 +1,4 @@
-"""Holds each operator's key for signing credentials, and the hash of its current status list.
+"""Holds each operator's keys for signing credentials, and the hash of its current status list.
 
 The key of a record is the operator's short name. One proof of the record lets a verifier check credentials offline.
 
@@ -11,24 +11,24 @@ NOT_AN_OPERATOR = 1
 BAD_ISSUER = 2
 CHANGED = 3
 
-def publish(version, key, url, digest):
+def publish(version, keys, url, digest):
     """Replaces the submitting operator's record. The version must be one more than the current one."""
     organisation = pki.organisation(require_submitter("identity"))
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can issue credentials")
-    require(len(key) == 65, BAD_ISSUER, "the key must be an uncompressed P-256 point")
+    require(len(keys) in range(65, 21 * 65, 65), BAD_ISSUER, "the keys must be 1 to 20 uncompressed P-256 points")
     require(len(url) <= 256 and url.partition("://")[0] in ("http", "https"), BAD_ISSUER, "the URL must be http or https")
     require(len(digest) == 32, BAD_ISSUER, "the digest must have 32 bytes")
     current = state.get(organisation.name, {"version": 0})
     require(version == current["version"] + 1, CHANGED, "the record has changed in the meantime")
-    state.put(organisation.name, {"version": version, "key": key, "url": url, "digest": digest})
+    state.put(organisation.name, {"version": version, "keys": keys, "url": url, "digest": digest})
 
-command(publish, version = int, key = bytes, url = str, digest = bytes)
+command(publish, version = int, keys = bytes, url = str, digest = bytes)
 
 def test_an_old_list_cannot_replace_a_newer_one(t):
     t.organisation("op-one", "operator")
     one, key, url = t.service_key("op-one", "identity"), unhex("04" * 65), "http://op-one.example/status"
-    t.refused(NOT_AN_OPERATOR, "publish", t.service_key("vendor", "identity"), version = 1, key = key, url = url, digest = sha256("a"))
-    t.refused(BAD_ISSUER, "publish", one, version = 1, key = key, url = "file:///etc", digest = sha256("a"))
-    t.call("publish", one, version = 1, key = key, url = url, digest = sha256("a"))
-    t.refused(CHANGED, "publish", one, version = 1, key = key, url = url, digest = sha256("b"))
+    t.refused(NOT_AN_OPERATOR, "publish", t.service_key("vendor", "identity"), version = 1, keys = key, url = url, digest = sha256("a"))
+    t.refused(BAD_ISSUER, "publish", one, version = 1, keys = key, url = "file:///etc", digest = sha256("a"))
+    t.call("publish", one, version = 1, keys = key, url = url, digest = sha256("a"))
+    t.refused(CHANGED, "publish", one, version = 1, keys = key, url = url, digest = sha256("b"))
     t.equal(t.get("op-one")["digest"], sha256("a"))

@@ -7,7 +7,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -23,7 +22,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // MaxBatch is the largest number of credentials in one request.
@@ -43,9 +41,11 @@ type Config struct {
 	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service
-	ID      string // from IssuerID
-	// StatusURL is the public URL at which the Issuer's handler is mounted.
-	StatusURL string
+	// URL is the origin at which the routes of Issuer.Mount are served. It is the credentials' iss.
+	URL string
+	// StatusOrigin serves the Issuer at StatusPath. The default is URL.
+	StatusOrigin string
+	Name         string // the operator's name, as wallets show it
 	// ValidityDays is the lifetime of a credential from the start of the UTC day of issue. It is 1 to 366, or 0 for
 	// DefaultValidityDays.
 	ValidityDays int
@@ -59,11 +59,11 @@ type Config struct {
 // An Issuer issues and revokes the credentials of one operator's subscribers. As an http.Handler, it serves the status
 // list. It is safe for concurrent use, and several instances may share a database.
 //
-// The issuer generates its key and publishes it on the ledger when it issues its first credential.
+// The issuer generates a key and publishes it on the ledger when it issues its first credential. Run rotates the key.
 type Issuer struct {
 	cfg        Config
 	publishing chan struct{} // holds a token while publish runs
-	tokens     *store.Batcher[struct{}, string]
+	tokens     *store.Batcher[string, string]
 	current    atomic.Pointer[snapshot]
 }
 
@@ -71,6 +71,7 @@ type Issuer struct {
 func NewIssuer(cfg Config) (*Issuer, error) {
 	cfg.ValidityDays = cmp.Or(cfg.ValidityDays, DefaultValidityDays)
 	cfg.ListSize = cmp.Or(cfg.ListSize, DefaultListSize)
+	cfg.StatusOrigin = cmp.Or(cfg.StatusOrigin, cfg.URL)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -102,36 +103,37 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	if err := checkHolderKeys(keys); err != nil {
 		return nil, err
 	}
-	p, err := i.cfg.Persons.Get(ctx, did)
+	p, err := i.holder(ctx, did, "")
 	if err != nil {
 		return nil, err
-	}
-	if p.Status != login.Active {
-		return nil, reason.New(reason.PersonSuspended, "")
 	}
 	today := i.cfg.Now().UTC().Truncate(oneDay)
 	claims, err := selectClaims(&p.Record, names, today)
 	if err != nil {
 		return nil, err
 	}
-	key, err := i.publishedKey(ctx)
+	key, err := i.publishedKey(ctx, today)
 	if err != nil {
 		return nil, err
 	}
 	batch := &Batch{Claims: slices.Sorted(maps.Keys(claims)), Expiry: today.AddDate(0, 0, i.cfg.ValidityDays)}
 	indexes, err := i.reserve(ctx, did, len(keys), batch.Expiry)
+	if err == nil {
+		_, err = i.cfg.DB.ExecContext(ctx, `UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
+			key.generation, batch.Expiry.UnixMilli())
+	}
 	if err != nil {
 		return nil, err
 	}
 	for n, holder := range keys {
-		body := payload{Issuer: i.cfg.ID, Type: Type, IssuedAt: today.Unix(), Expiry: batch.Expiry.Unix(), Algorithm: hashAlgorithm}
+		body := payload{Issuer: i.cfg.URL, Type: Type, IssuedAt: today.Unix(), Expiry: batch.Expiry.Unix(), Algorithm: hashAlgorithm}
 		body.Confirmation.Key = &jose.JSONWebKey{Key: holder.Key} // Other members, such as kid, could link the batch.
-		body.Status.List = &statusReference{Index: indexes[n], URI: i.cfg.StatusURL}
+		body.Status.List = &statusReference{Index: indexes[n], URI: i.statusURL(key)}
 		var disclosures string
 		if disclosures, body.Digests, err = conceal(claims); err != nil {
 			return nil, err
 		}
-		token, err := signJWT(key, credentialJWT, body)
+		token, err := signJWT(i.jwk(key), credentialJWT, body)
 		if err != nil {
 			return nil, err
 		}
@@ -189,10 +191,13 @@ func (i *Issuer) reserve(ctx context.Context, did string, n int, expiry time.Tim
 	return indexes, err
 }
 
-// Revoke revokes all of a person's credentials and returns their number. With the error reason.WithdrawalPending, the
-// revocation is stored and reaches the ledger later.
+// Revoke disconnects a person's wallets, revokes all their credentials and returns the number of those. With the error
+// reason.WithdrawalPending, the revocation is stored and reaches the ledger later.
 func (i *Issuer) Revoke(ctx context.Context, did string) (int64, error) {
 	if _, err := i.cfg.Persons.Get(ctx, did); isCode(err, reason.UnknownPerson) { // No other failure stops a revocation.
+		return 0, err
+	}
+	if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE did = $1`, did); err != nil {
 		return 0, err
 	}
 	n, err := store.Affected(i.cfg.DB.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did))
@@ -203,65 +208,6 @@ func (i *Issuer) Revoke(ctx context.Context, did string) (int64, error) {
 		return n, reason.New(reason.WithdrawalPending, "%v", err)
 	}
 	return n, nil
-}
-
-// publishedKey returns the issuer's key once it is on the ledger. It generates the key if there is none.
-func (i *Issuer) publishedKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
-	key, err := i.readKey(ctx) // Another instance may have replaced it.
-	if s := i.current.Load(); key != nil && s != nil && s.key.Equal(key) && i.anchored(s) {
-		return key, nil
-	}
-	if err == nil {
-		err = i.storeNewKey(ctx, `INSERT INTO credential_key (id, private_key) VALUES (1, $1) ON CONFLICT DO NOTHING`)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := i.publish(ctx); err != nil {
-		return nil, fmt.Errorf("publishing the issuer's key: %w", err)
-	}
-	return i.current.Load().key, nil
-}
-
-// ReplaceKey replaces the issuer's key, if it has one, here and on the ledger. All earlier credentials become invalid.
-func (i *Issuer) ReplaceKey(ctx context.Context) error {
-	if err := i.storeNewKey(ctx, `UPDATE credential_key SET private_key = $1`); err != nil {
-		return err
-	}
-	return i.publish(ctx)
-}
-
-// storeNewKey runs a statement whose argument is a new, encrypted key.
-func (i *Issuer) storeNewKey(ctx context.Context, statement string) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
-	scalar, err := key.Bytes()
-	if err != nil {
-		return err
-	}
-	if scalar, err = i.cfg.Secrets.Encrypt(ctx, i.cfg.DB, "credential_key.private_key", 1, scalar); err != nil {
-		return err
-	}
-	_, err = i.cfg.DB.ExecContext(ctx, statement, scalar)
-	return err
-}
-
-// readKey returns the issuer's key, or nil if it has none yet.
-func (i *Issuer) readKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
-	var scalar []byte
-	err := i.cfg.DB.QueryRowContext(ctx, `SELECT private_key FROM credential_key`).Scan(&scalar)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil, nil
-	}
-	if err == nil {
-		scalar, err = i.cfg.Secrets.Decrypt("credential_key.private_key", 1, scalar)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar)
 }
 
 func isCode(err error, code reason.Code) bool {

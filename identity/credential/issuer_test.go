@@ -34,13 +34,16 @@ type world struct {
 	persons    *person.Service
 	one, two   *Issuer
 	alice, bob string
+	ahead      time.Duration // of the issuers' clock
 }
+
+func (w *world) now() time.Time { return noon().Add(w.ahead) }
 
 func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
 	w := &world{t: t, ledger: registrytest.New(t)}
 	w.ledger.Deploy(t, Contract, Source)
 	cfg := Config{DB: db, Secrets: secretstest.Open(t, db),
-		Ledger: w.ledger.Operator("op-one"), ID: "issuer", StatusURL: "http://op-one.example/status", ListSize: listSize, Now: noon}
+		Ledger: w.ledger.Operator("op-one"), URL: issuerURL, ListSize: listSize, Now: w.now}
 	w.persons = must(person.New(person.Config{DB: db, Ledger: cfg.Ledger, Consortium: "test"}))
 	cfg.Persons = w.persons
 	w.one, w.two = must(NewIssuer(cfg)), must(NewIssuer(cfg))

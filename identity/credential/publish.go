@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/ecdsa"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -22,6 +22,7 @@ const (
 	pollInterval   = 2 * time.Second // between checks for new revocations
 	purgeInterval  = time.Hour       // between deletions of expired entries
 	publishTimeout = 10 * time.Second
+	publishWork    = 20_000    // covers the largest number of keys
 	tokenLifetime  = time.Hour // of a status list token
 )
 
@@ -30,26 +31,34 @@ type tally struct{ count, sum int64 }
 
 // A snapshot is the status list as the database had it at one time.
 type snapshot struct {
-	key        *ecdsa.PrivateKey
+	keys       []signingKey
 	revoked    tally
 	compressed string
 	anchor     anchor // without a version
 }
 
-// Run publishes revocations and frees the entries of expired credentials, until ctx ends. It polls the database, because
+// Run publishes revocations, rotates the key and deletes what has expired, until ctx ends. It polls the database, because
 // suspensions, erasures and other instances revoke credentials there.
 func (i *Issuer) Run(ctx context.Context) {
-	var purged time.Time
-	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) error {
-		if now := i.cfg.Now(); now.Sub(purged) >= purgeInterval {
-			// The extra day keeps a revocation in the list for verifiers whose clocks are behind.
-			if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM credentials WHERE expires < $1`, now.Add(-oneDay).UnixMilli()); err != nil {
-				return err
+	var maintained time.Time
+	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) (err error) {
+		if now := i.cfg.Now(); now.Sub(maintained) >= purgeInterval {
+			if err = i.maintain(ctx, now); err == nil {
+				maintained = now
 			}
-			purged = now
 		}
-		return i.publish(ctx)
+		return errors.Join(err, i.publish(ctx))
 	})
+}
+
+func (i *Issuer) maintain(ctx context.Context, now time.Time) error {
+	// The extra day keeps a revocation in the list for verifiers whose clocks are behind.
+	for _, rows := range []string{"credentials WHERE expires", "credential_wallets WHERE expires", "credential_counts WHERE day"} {
+		if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM `+rows+` < $1`, now.Add(-oneDay).UnixMilli()); err != nil {
+			return err
+		}
+	}
+	return i.rotate(ctx, now)
 }
 
 // Quotas says how many entries of the status list are in use. It returns nil if the database fails.
@@ -61,7 +70,7 @@ func (i *Issuer) Quotas(ctx context.Context) []daemon.Quota {
 	return []daemon.Quota{q}
 }
 
-// publish makes the ledger name the issuer's key and the database's status list. It sends no request if the ledger does
+// publish makes the ledger name the issuer's keys and the database's status list. It sends no request if the ledger does
 // already, or if the issuer has no key.
 func (i *Issuer) publish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
@@ -85,8 +94,8 @@ func (i *Issuer) publish(ctx context.Context) error {
 		case old.sameAs(s.anchor):
 			return nil
 		}
-		err = registry.One(i.cfg.Ledger.Call(ctx, registry.Call{Contract: Contract, Command: "publish", Arguments: map[string]any{
-			"version": old.Version + 1, "key": s.anchor.Key, "url": s.anchor.URL, "digest": s.anchor.Digest}}))
+		err = registry.One(i.cfg.Ledger.Call(ctx, registry.Call{Contract: Contract, Command: "publish", Work: publishWork, Arguments: map[string]any{
+			"version": old.Version + 1, "keys": s.anchor.Keys, "url": s.anchor.URL, "digest": s.anchor.Digest}}))
 		if !registry.Refused(err, refusedChanged) {
 			return err
 		}
@@ -102,21 +111,19 @@ func (i *Issuer) readAnchor() (anchor, error) {
 	return decodeAnchor(value)
 }
 
-// anchored reports whether the ledger has the snapshot's key.
-func (i *Issuer) anchored(s *snapshot) bool {
-	a, err := i.readAnchor()
-	return err == nil && bytes.Equal(a.Key, s.anchor.Key)
-}
-
 func (a anchor) sameAs(b anchor) bool {
-	return bytes.Equal(a.Key, b.Key) && a.URL == b.URL && bytes.Equal(a.Digest, b.Digest)
+	return bytes.Equal(a.Keys, b.Keys) && a.URL == b.URL && bytes.Equal(a.Digest, b.Digest)
 }
 
 // refresh brings the current snapshot up to date with the database. It returns nil if the issuer has no key.
 func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
-	key, err := i.readKey(ctx)
-	if key == nil {
+	keys, err := i.readKeys(ctx)
+	if len(keys) == 0 {
 		return nil, err
+	}
+	var points []byte
+	for _, k := range keys {
+		points = append(points, k.point...)
 	}
 	var revoked tally
 	err = i.cfg.DB.QueryRowContext(ctx, `SELECT count(*), CAST(coalesce(sum(status_index), 0) AS BIGINT) FROM credentials
@@ -124,19 +131,15 @@ func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s := i.current.Load(); s != nil && s.revoked == revoked && s.key.Equal(key) {
+	if s := i.current.Load(); s != nil && s.revoked == revoked && bytes.Equal(s.anchor.Keys, points) {
 		return s, nil
 	}
 	list, revoked, err := i.readList(ctx)
 	if err != nil {
 		return nil, err
 	}
-	point, err := key.PublicKey.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	s := &snapshot{key: key, revoked: revoked, compressed: list.compress(),
-		anchor: anchor{Key: point, URL: i.cfg.StatusURL, Digest: list.digest()}}
+	s := &snapshot{keys: keys, revoked: revoked, compressed: list.compress(),
+		anchor: anchor{Keys: points, URL: i.cfg.StatusOrigin + StatusPath, Digest: list.digest()}}
 	i.current.Store(s)
 	return s, nil
 }
@@ -161,9 +164,15 @@ func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, 
 	return list, revoked, nil
 }
 
+// statusURL returns the address of the status list in the credentials of a key. That key signs the list there, because
+// some verifiers check both with one key.
+func (i *Issuer) statusURL(k signingKey) string {
+	return fmt.Sprint(i.cfg.StatusOrigin, StatusPath, "?key=", k.generation)
+}
+
 // ServeHTTP answers with the status list as a signed token. It publishes pending revocations first.
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	token, err := i.tokens.Do(r.Context(), struct{}{})
+	token, err := i.tokens.Do(r.Context(), r.URL.Query().Get("key"))
 	if err != nil {
 		refusal, _ := errors.AsType[*reason.Error](err)
 		problem.Write(w, cmp.Or(refusal, reason.New(reason.ServiceFailed, "the status list is unavailable")))
@@ -171,13 +180,15 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/"+statusListJWT)
 	w.Header().Set("Cache-Control", "no-cache")
+	w.Header().Set("Access-Control-Allow-Origin", "*")
 	_, _ = io.WriteString(w, token) // The client may be gone.
 }
 
-// signToken returns the same token for each waiting request. Anyone can ask, so requests share the work.
-func (i *Issuer) signToken(ctx context.Context, requests []struct{}) ([]string, error) {
+// signToken returns a token for each waiting request, which names the generation of a key. The default is the active key.
+// Anyone can ask, so requests share the work.
+func (i *Issuer) signToken(ctx context.Context, requests []string) (tokens []string, err error) {
 	// Run logs a failure. Clients that rely on the token's signature need the list also while the ledger is unreachable.
-	err := i.publish(ctx)
+	err = i.publish(ctx)
 	s := i.current.Load()
 	switch {
 	case s == nil && err == nil:
@@ -185,9 +196,20 @@ func (i *Issuer) signToken(ctx context.Context, requests []struct{}) ([]string, 
 	case s == nil:
 		return nil, errors.New("the status list has not been read")
 	}
-	now := i.cfg.Now()
-	claims := statusToken{Subject: i.cfg.StatusURL, IssuedAt: now.Unix(), Expiry: now.Add(tokenLifetime).Unix()}
-	claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
-	token, err := signJWT(s.key, statusListJWT, claims)
-	return slices.Repeat([]string{token}, len(requests)), err
+	now, signed := i.cfg.Now(), map[int64]string{}
+	for _, generation := range requests {
+		key := activeKey(s.keys, now)
+		if n := slices.IndexFunc(s.keys, func(k signingKey) bool { return fmt.Sprint(k.generation) == generation }); n >= 0 {
+			key = s.keys[n]
+		}
+		if signed[key.generation] == "" {
+			claims := statusToken{Subject: i.statusURL(key), IssuedAt: now.Unix(), Expiry: now.Add(tokenLifetime).Unix()}
+			claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
+			if signed[key.generation], err = signJWT(i.jwk(key), statusListJWT, claims); err != nil {
+				return nil, err
+			}
+		}
+		tokens = append(tokens, signed[key.generation])
+	}
+	return tokens, nil
 }

@@ -8,7 +8,6 @@
 package credential
 
 import (
-	"crypto/ecdsa"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -93,7 +92,8 @@ func newSalt() string {
 	return encode(salt)
 }
 
-func signJWT(key *ecdsa.PrivateKey, typ jose.ContentType, claims any) (string, error) {
+// signJWT signs with a P-256 private key. If that is a jose.JSONWebKey, the header has its kid.
+func signJWT(key any, typ jose.ContentType, claims any) (string, error) {
 	body, err := json.Marshal(claims)
 	if err != nil {
 		return "", err

@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"compress/zlib"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
 	"crypto/sha256"
 	_ "embed"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -38,9 +41,20 @@ const MaxListSize = 1 << 27
 // An anchor is an operator's record in the contract.
 type anchor struct {
 	Version int64  `json:"version"`
-	Key     []byte `json:"key"`    // an uncompressed P-256 point
+	Keys    []byte `json:"keys"`   // uncompressed P-256 points, concatenated
 	URL     string `json:"url"`    // of the status list
 	Digest  []byte `json:"digest"` // SHA-256 of the uncompressed status list
+}
+
+// key returns the operator's key with a kid, or nil.
+func (a anchor) key(operator, kid string) *ecdsa.PublicKey {
+	for point := range slices.Chunk(a.Keys, pointSize) {
+		if keyID(operator, point) == kid {
+			key, _ := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), point) // An invalid point is no key.
+			return key
+		}
+	}
+	return nil
 }
 
 // decodeAnchor decodes a value of the contract. A missing value gives version 0.

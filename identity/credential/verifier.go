@@ -3,7 +3,6 @@ package credential
 import (
 	"cmp"
 	"crypto/ecdsa"
-	"crypto/elliptic"
 	"errors"
 	"fmt"
 	"strings"
@@ -20,12 +19,6 @@ const DefaultMaxAge = 24 * time.Hour
 
 // answerWindow is how long a challenge can be answered, and how far the holder's clock may differ from the verifier's.
 const answerWindow = 5 * time.Minute
-
-// IssuerID returns the iss claim of an operator's credentials, which is its DID. The origin is that of the trust policy.
-func IssuerID(origin, operator string) string {
-	consortium, _, _ := strings.Cut(origin, "/")
-	return "did:quorate:" + consortium + ":org:" + operator
-}
 
 // Nonces remembers the challenges that a verifier has given out. [NonceDir] implements it.
 type Nonces interface {
@@ -63,7 +56,7 @@ func (v *Verifier) Verify(presentation string, now time.Time) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	issuer, err := v.issuer(s.Issuer, now)
+	issuer, err := v.issuer(s.signed.Signatures[0].Protected.KeyID, now)
 	if err != nil {
 		return nil, err
 	}
@@ -102,14 +95,15 @@ type provenIssuer struct {
 	asOf time.Time
 }
 
-func (v *Verifier) issuer(id string, now time.Time) (*provenIssuer, error) {
+// issuer finds an issuer by a credential's kid. It ignores iss, because any operator could claim another's URL.
+func (v *Verifier) issuer(kid string, now time.Time) (*provenIssuer, error) {
 	if err := v.Trust.Usable(now); err != nil {
 		return nil, err
 	}
-	name, ours := strings.CutPrefix(id, IssuerID(v.Trust.Policy().Origin, ""))
+	name, _, _ := strings.Cut(kid, ":")
 	proof := v.Issuers[name]
-	if !ours || proof == nil {
-		return nil, reason.New(reason.UnknownIssuer, "%.120q", id)
+	if proof == nil {
+		return nil, reason.New(reason.UnknownIssuer, "%.120q", name)
 	}
 	written, status, err := verify.Value(v.Trust, []byte(proof.Evidence.Receipt), []byte(proof.Evidence.Status), Contract, name,
 		now, cmp.Or(v.MaxAge, DefaultMaxAge))
@@ -118,11 +112,8 @@ func (v *Verifier) issuer(id string, now time.Time) (*provenIssuer, error) {
 	}
 	issuer := &provenIssuer{name: name, asOf: status.AsOf.UTC()}
 	a, err := decodeAnchor(written.Value)
-	if err == nil {
-		issuer.key, err = ecdsa.ParseUncompressedPublicKey(elliptic.P256(), a.Key)
-	}
-	if err != nil {
-		return nil, reason.New(reason.UnknownIssuer, "the ledger has no valid key of %s: %v", name, err)
+	if issuer.key = a.key(name, kid); err != nil || issuer.key == nil {
+		return nil, reason.New(reason.UnknownIssuer, "the proof of %s lacks the key %.120q", name, kid)
 	}
 	issuer.list, err = openStatusList(proof.StatusList, a.Digest)
 	return issuer, err

@@ -28,6 +28,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/apps/site"
 	"github.com/quorate-pki/quorate/identity/camara"
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
@@ -69,6 +70,9 @@ type Config struct {
 	Ledger    registry.Ledger
 	Directory Directory
 
+	// Brand is how the pages present the operator. The default name is the operator's short name.
+	Brand pages.Brand
+
 	// MaxUnapproved is how many logins one client address may begin within ten minutes without an approval. The default
 	// is 200. The address is that of http.Request.RemoteAddr.
 	MaxUnapproved int
@@ -96,6 +100,8 @@ type Provider struct {
 	protocol *protocol
 	pages    *pages.Renderer
 	passkeys *webauthn.WebAuthn // nil if the issuer's host cannot be a relying party id
+	mux      *http.ServeMux
+	wallets  *credential.Issuer // nil unless ServeWallets was called
 	handler  http.Handler
 	web      *http.Client // for URLs that other operators or apps chose
 
@@ -118,6 +124,7 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	cfg.Brand.Name = cmp.Or(cfg.Brand.Name, cfg.Ledger.Operator())
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
@@ -132,20 +139,21 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if err := p.loadKeys(ctx); err != nil {
 		return nil, fmt.Errorf("loading the token keys: %w", err)
 	}
-	if p.pages, err = pages.New(cfg.Ledger.Operator()); err != nil {
+	if p.pages, err = pages.New(cfg.Brand); err != nil {
 		return nil, err
 	}
-	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, cfg.Ledger.Operator()); err != nil {
+	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, cfg.Brand.Name); err != nil {
 		return nil, err
 	}
 	if p.protocol, err = newProtocol(p); err != nil {
 		return nil, err
 	}
-	p.handler = http.MaxBytesHandler(p.routes(), maxBody)
+	p.mux = p.routes()
+	p.handler = http.MaxBytesHandler(p.mux, maxBody)
 	return p, nil
 }
 
-func (p *Provider) routes() http.Handler {
+func (p *Provider) routes() *http.ServeMux {
 	mux := http.NewServeMux()
 	p.protocol.mount(mux)
 	mux.Handle("POST "+phone.RequestsPath, serveJSON(p, p.pending))
@@ -158,6 +166,7 @@ func (p *Provider) routes() http.Handler {
 	mux.Handle("POST "+referredDisclosurePath, serveJSON(p, p.discloseToOperator))
 	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
 	mux.Handle("GET /assets/", pages.Assets())
+	mux.HandleFunc("GET /assets/logo", p.pages.ServeLogo)
 	network := camara.NewHandler(camara.Config{Backend: camaraBackend{p}, Logger: p.cfg.Logger, Now: p.cfg.Now})
 	mux.Handle(camara.NumberVerificationPath, network)
 	mux.Handle(camara.SIMSwapPath, network)
@@ -170,6 +179,15 @@ func (p *Provider) routes() http.Handler {
 	browser.Handle("POST "+logoutPath+"/confirm", p.page(p.logout))
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
 	return mux
+}
+
+// Name returns the operator's name as people see it.
+func (p *Provider) Name() string { return p.cfg.Brand.Name }
+
+// ServeWallets adds an issuer's routes, and offers its credentials on the account page. Call it before the first request.
+func (p *Provider) ServeWallets(issuer *credential.Issuer) {
+	p.wallets = issuer
+	issuer.Mount(p.mux)
 }
 
 // ServeHTTP implements http.Handler.

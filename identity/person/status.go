@@ -25,6 +25,7 @@ func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withd
 	if _, err := tx.ExecContext(ctx, `UPDATE credentials SET did = NULL WHERE did = $1`, did); err != nil {
 		return nil, err
 	}
+	tx.Change(`DELETE FROM credential_wallets WHERE did = $1`, did)
 	// Logins end for good, so that a stolen token does not work again after a resumption.
 	if _, err := tx.ExecContext(ctx, `DELETE FROM oidc_sessions WHERE did = $1`, did); err != nil {
 		return nil, err

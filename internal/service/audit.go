@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -71,6 +72,7 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: func(tx *store.Tx) {
 			accounts.RemoveAll(tx)
 			oidc.EndSessions(tx)
+			credential.DisconnectWallets(tx)
 		}})
 	if err != nil {
 		return err

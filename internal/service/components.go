@@ -27,7 +27,7 @@ type namedComponent struct {
 // components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
 // ca can use the CAs' keys.
 func components(ca *issuingCAs) []namedComponent {
-	subscribers := new(persons.Component)
+	subscribers, login := new(persons.Component), new(signin.Component)
 	issuing, identity := []string{"ledger", "database", "issuers", "service_key"}, []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},
@@ -39,9 +39,9 @@ func components(ca *issuingCAs) []namedComponent {
 		{"est", mountEST, issuing},
 		{"scep", ca.mountSCEP, issuing},
 		{"persons", subscribers.Mount, identity},
-		{"credentials", credentials.Mount(subscribers), identity},
 		{"match", matching.Mount(subscribers), identity},
-		{signin.Name, signin.Mount(subscribers), identity},
+		{signin.Name, signin.Mount(subscribers, login), identity},
+		{"credentials", credentials.Mount(subscribers, login), identity},
 	}
 }
 

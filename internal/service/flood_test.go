@@ -25,12 +25,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
 	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/service/credentials"
 	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -215,7 +215,7 @@ func TestFlood(t *testing.T) {
 		{"EST", f.post(https+"/.well-known/est/simpleenroll", "application/pkcs10", "x"), reason.ClientNotPublished.String(), 0},
 		{"OCSP", f.post(plain+"/ocsp", "application/ocsp-request", "x"), "200 OK", 0},
 		{"CRL", f.get(issued.CRLDistributionPoints[0]), "200 OK", 0},
-		{"status list", f.get(plain + credentials.StatusPath), "no credentials", 0},
+		{"status list", f.get(plain + credential.StatusPath), "no credentials", 0},
 		{"match", f.get(https + "/match/list"), reason.NotMatching.String(), 0},
 		{"TLS handshake", func() string { f.web.CloseIdleConnections(); return f.get(https + "/ca/root.pem")() }, "CERTIFICATE", 0},
 	} {

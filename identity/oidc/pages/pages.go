@@ -175,11 +175,16 @@ func Assets() http.Handler {
 // A Renderer renders the pages of one operator.
 type Renderer struct {
 	templates map[string]*template.Template // by language
+	logo      logo
 }
 
-// New returns a renderer that shows this operator's name.
-func New(operator string) (*Renderer, error) {
-	r := &Renderer{templates: map[string]*template.Template{}}
+// New returns a renderer that shows an operator's brand.
+func New(brand Brand) (*Renderer, error) {
+	logo, err := brand.load()
+	if err != nil {
+		return nil, err
+	}
+	r := &Renderer{templates: map[string]*template.Template{}, logo: logo}
 	for _, language := range Languages() {
 		texts, err := readTexts(language)
 		if err != nil {
@@ -190,7 +195,8 @@ func New(operator string) (*Renderer, error) {
 			return nil, err
 		}
 		r.templates[language], err = template.New("").Funcs(template.FuncMap{
-			"operator": func() string { return operator },
+			"operator": func() string { return brand.Name },
+			"brand":    func() Brand { return brand },
 			"language": func() string { return language },
 			"t":        texts.format,
 			"purpose":  texts.purpose,

@@ -26,7 +26,7 @@ func TestTranslationsAreComplete(t *testing.T) {
 }
 
 func TestRender(t *testing.T) {
-	renderer, err := New("op-one")
+	renderer, err := New(Brand{Name: "op-one"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -169,11 +169,12 @@ func testOutage(g *gate) {
 	}
 }
 
-// testPeer checks both directions with npm's @sd-jwt/sd-jwt-vc. It needs a status list without revocations.
+// testPeer checks both directions with npm's @sd-jwt/sd-jwt-vc, and issuance with @openid4vc/openid4vci.
+// It needs a status list without revocations.
 func testPeer(g *gate) {
 	node := testtier.Peer(g.t, "node")
-	if _, err := os.Stat("testdata/peer/node_modules/@sd-jwt/sd-jwt-vc"); err != nil {
-		testtier.Missing(g.t, "npm's @sd-jwt/sd-jwt-vc")
+	if _, err := os.Stat("testdata/peer/node_modules/@openid4vc/openid4vci"); err != nil {
+		testtier.Missing(g.t, "npm's @openid4vc/openid4vci")
 	}
 	type object = map[string]any
 	peer := func(ok bool, want, command string, arguments object) string {
@@ -185,14 +186,14 @@ func testPeer(g *gate) {
 		return string(out)
 	}
 	var scalar []byte
-	if err := g.OpOne.Env.DB.QueryRow(`SELECT private_key FROM credential_key`).Scan(&scalar); err != nil {
+	if err := g.OpOne.Env.DB.QueryRow(`SELECT private_key FROM credential_keys`).Scan(&scalar); err != nil {
 		g.t.Fatal(err)
 	}
-	scalar = must(g.OpOne.Env.Secrets.Decrypt("credential_key.private_key", 1, scalar))
+	scalar = must(g.OpOne.Env.Secrets.Decrypt("credential_keys.private_key", 1, scalar))
 	key := jose.JSONWebKey{Key: must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))}
 
 	g.present("n-1", "--qr", g.file("qr.png"))
-	scan := object{"image": g.file("qr.png"), "issuerKey": key.Public(), "nonce": "n-1"}
+	scan := object{"image": g.file("qr.png"), "nonce": "n-1"}
 	if out := peer(true, `"age_over_18":true`, "scan", scan); strings.Contains(out, "Alice") || !strings.Contains(out, `"audience":"gate-7"`) {
 		g.t.Errorf("the library sees %s", out)
 	}
@@ -203,10 +204,19 @@ func testPeer(g *gate) {
 	ours := must(os.ReadFile(must(filepath.Glob(g.file("wallet/*")))[0]))
 	g.verify(present(ours, object{"name": true}), 0, "Alice Wang")
 	theirs := peer(true, "", "issue", object{"issuerKey": key, "vct": credential.Type,
-		"iss": credential.IssuerID(g.Client.Trust().Policy().Origin, "op-one")})
+		"iss": g.OpOne.Issuer()})
 	g.verify(present([]byte(theirs), object{"name": true, "address": object{"city": true}, "zones": object{"1": true}}), 0, "",
 		"--require", "name=Zoë", "--require", `address={"city":"Wuhan"}`, "--require", `zones=["B"]`)
 
-	g.run(0, "Revoked 10", "revoke", g.phone)
+	// A wallet accepts an offer, and renews its credentials with the refresh token.
+	offer := object{"offer": g.run(0, "openid-credential-offer://", "offer", g.phone)}
+	var batch []json.RawMessage
+	if err := json.Unmarshal([]byte(peer(true, "", "accept", offer)), &batch); err != nil || len(batch) != 4 {
+		g.t.Fatalf("the wallet has %d credentials: %v", len(batch), err)
+	}
+	g.verify(present(batch[3], object{"age_over_18": true}), 0, "", "--require", "age_over_18=true")
+	peer(false, "invalid_grant", "accept", offer)
+
+	g.run(0, "Revoked 14", "revoke", g.phone)
 	peer(false, "Status is not valid", "scan", scan)
 }

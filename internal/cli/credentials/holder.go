@@ -23,13 +23,13 @@ func Group() cli.Group {
 		Use:   "credential",
 		Short: "Issue, present and verify claims such as age_over_18",
 		Long: `An operator issues credentials (SD-JWT, RFC 9901) to a subscriber, who shows chosen claims to a verifier that may be
-offline. The operator runs issue and revoke. The person runs present. The verifier runs fetch, challenge and verify.
-See docs/guides/operator/identity-services.md.`,
+offline. The operator runs offer, issue and revoke. The person runs present. The verifier runs fetch, challenge and
+verify. See docs/guides/operator/identity-services.md.`,
 		Example: issueExample,
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newIssue(), newRevoke(), newPresent(), newFetch(), newChallenge(), newVerify())
+	cmd.AddCommand(newOffer(), newIssue(), newRevoke(), newPresent(), newFetch(), newChallenge(), newVerify())
 	return cli.Group{Title: "Credentials of subscribers:", Commands: []*cobra.Command{cmd}}
 }
 
@@ -81,12 +81,42 @@ such as age_over_21, which the operator computes from the claim birthdate.`,
 	return cmd
 }
 
+func newOffer() *cobra.Command {
+	var svc cli.Service
+	cmd := &cobra.Command{
+		Use:   "offer PERSON [--json]",
+		Short: "Create an offer for a subscriber's OpenID4VCI wallet",
+		Long: `Print a credential offer, which the person opens or scans with a wallet. It works once, for ten minutes. Whoever uses it
+gets the person's credentials, and renews them until you run "quorate credential revoke".`,
+		Example: "  quorate credential offer +8613800000001",
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	svc.Flags(cmd)
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		api, err := svc.Client()
+		if err != nil {
+			return err
+		}
+		var offer credential.Offer
+		if err := api.Call(cmd.Context(), http.MethodPost, service.OfferPath, service.PersonRequest{Person: args[0]}, &offer); err != nil {
+			return err
+		}
+		if *asJSON {
+			return cli.PrintJSON(cmd.OutOrStdout(), offer)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), offer.URL)
+		return err
+	}
+	return cmd
+}
+
 func newRevoke() *cobra.Command {
 	var svc cli.Service
 	cmd := &cobra.Command{
 		Use:     "revoke PERSON [--json]",
 		Short:   "Revoke all of a subscriber's credentials",
-		Long:    "Revoke all of a subscriber's credentials, for example after the loss of a phone. Suspending or erasing a person does this too.",
+		Long:    "Revoke all of a subscriber's credentials and disconnect their wallets. Suspending or erasing a person does this too.",
 		Example: "  quorate credential revoke +8613800000001",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
@@ -98,7 +128,7 @@ func newRevoke() *cobra.Command {
 			return err
 		}
 		var result service.Revocation
-		if err := api.Call(cmd.Context(), http.MethodPost, service.RevokePath, service.RevokeRequest{Person: args[0]}, &result); err != nil {
+		if err := api.Call(cmd.Context(), http.MethodPost, service.RevokePath, service.PersonRequest{Person: args[0]}, &result); err != nil {
 			return err
 		}
 		if *asJSON {

@@ -92,7 +92,7 @@ func TestAdminsAndSecrets(t *testing.T) {
 func testDatabaseCopy(a *adminTest) {
 	env, needles := a.OpOne.Env, a.shown
 	for column, id := range map[string]string{"oidc_keys.jwks": "generation", "oidc_subjects.secret": "did", "secrets.secret": "name",
-		"credential_key.private_key": "id", "match_keys.seed": "epoch", "match_membership.client_key": "id",
+		"credential_keys.private_key": "generation", "match_keys.seed": "epoch", "match_membership.client_key": "id",
 		"enroll_credentials.secret": "id"} {
 		table, name, _ := strings.Cut(column, ".")
 		rows := must(store.Collect(a.t.Context(), env.DB, func(r *[2]string) []any { return []any{&r[0], &r[1]} },

@@ -11,13 +11,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 )
 
 // Routes of the component.
 const (
 	IssuePath  = "/admin/credentials/issue"  // POST takes an IssueRequest and returns a credential.Batch
-	RevokePath = "/admin/credentials/revoke" // POST takes a RevokeRequest and returns a Revocation
-	StatusPath = "/credentials/status"       // GET returns the status list, to anyone
+	RevokePath = "/admin/credentials/revoke" // POST takes a PersonRequest and returns a Revocation
+	OfferPath  = "/admin/credentials/offer"  // POST takes a PersonRequest and returns a credential.Offer
 )
 
 // An IssueRequest asks for a batch of credentials. See credential.Issuer.Issue.
@@ -27,8 +28,8 @@ type IssueRequest struct {
 	Claims []string          `json:"claims,omitempty"`
 }
 
-// A RevokeRequest asks to revoke all of a person's credentials.
-type RevokeRequest struct {
+// A PersonRequest names the person of an offer or a revocation.
+type PersonRequest struct {
 	Person string `json:"person"` // a DID or a phone number
 }
 
@@ -43,23 +44,33 @@ type settings struct {
 	ListSize     int64 `json:"list_size"`
 }
 
-// Mount returns the component. It must be mounted after subscribers, and does nothing if that is disabled.
-func Mount(subscribers *persons.Component) component.Mount {
+// Mount returns the component. It must be mounted after subscribers and login, and does nothing if subscribers is
+// disabled.
+func Mount(subscribers *persons.Component, login *signin.Component) component.Mount {
 	return func(_ context.Context, env *component.Env) error {
 		var s settings
 		if err := env.Decode(&s); err != nil || subscribers.Service == nil {
 			return err
 		}
-		issuer, err := credential.NewIssuer(credential.Config{DB: env.DB, Secrets: env.Secrets,
-			Ledger: subscribers.Ledger, Persons: subscribers.Service,
-			ID:        credential.IssuerID(env.Ledger.Trust().Policy().Origin, env.Organisation.Name),
-			StatusURL: env.HTTPURL + StatusPath, ValidityDays: s.ValidityDays, ListSize: s.ListSize, Logger: env.Logger, Now: env.Now})
+		cfg := credential.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
+			URL: env.URL, StatusOrigin: env.HTTPURL, Name: env.Organisation.Name,
+			ValidityDays: s.ValidityDays, ListSize: s.ListSize, Logger: env.Logger, Now: env.Now}
+		if login.Provider != nil { // Unlike the service's other listeners, it has a certificate that phones trust.
+			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name()
+		}
+		issuer, err := credential.NewIssuer(cfg)
 		if err != nil {
 			return input.Usage(err)
 		}
 		env.Go(issuer.Run)
 		env.Quotas(issuer.Quotas)
-		env.HTTP.Handle("GET "+StatusPath, issuer)
+		env.Expires(issuer.Expiries)
+		if login.Provider != nil {
+			login.Provider.ServeWallets(issuer)
+		} else {
+			issuer.Mount(env.HTTPS)
+		}
+		env.HTTP.Handle("GET "+credential.StatusPath, issuer)
 		env.ReplaceKeys["credentials"] = issuer.ReplaceKey
 		issue := persons.Route(IssuePath, "offline-credential.issue", "Issue offline credentials to a subscriber.", false)
 		revoke := persons.Route(RevokePath, "offline-credential.revoke", "Revoke a subscriber's offline credentials.", true)
@@ -70,7 +81,15 @@ func Mount(subscribers *persons.Component) component.Mount {
 			}
 			return issuer.Issue(ctx, did, r.Keys, r.Claims)
 		})
-		admin.Add(env.Admin, revoke, func(ctx context.Context, r RevokeRequest) (out Revocation, err error) {
+		offer := persons.Route(OfferPath, "offline-credential.offer", "Create an offer with which a subscriber connects a wallet.", false)
+		admin.Add(env.Admin, offer, func(ctx context.Context, r PersonRequest) (*credential.Offer, error) {
+			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
+			if err != nil {
+				return nil, err
+			}
+			return issuer.Offer(ctx, did, "")
+		})
+		admin.Add(env.Admin, revoke, func(ctx context.Context, r PersonRequest) (out Revocation, err error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
 			if err == nil {
 				out.Revoked, err = issuer.Revoke(ctx, did)

@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service/admin"
@@ -41,13 +42,21 @@ type Settings struct {
 	MaxUnapproved uint32 `json:"max_unapproved,omitempty"`
 	// AcceptUncheckedApps is as in oidc.Config. Only a development consortium should set it.
 	AcceptUncheckedApps bool `json:"accept_unchecked_apps,omitempty"`
+	// Brand is how the pages present the operator.
+	Brand pages.Brand `json:"brand,omitzero"`
 }
 
 // IssuerURL returns the OpenID Connect issuer.
 func (s Settings) IssuerURL() string { return cmp.Or(s.Issuer, s.URL) }
 
-// Mount returns the component. It must be mounted after subscribers.
-func Mount(subscribers *persons.Component) component.Mount {
+// A Component holds what later components can use once Mount has run.
+type Component struct {
+	Settings
+	Provider *oidc.Provider // nil if login is switched off
+}
+
+// Mount returns the component, and fills in self. It must be mounted after subscribers.
+func Mount(subscribers *persons.Component, self *Component) component.Mount {
 	return func(ctx context.Context, env *component.Env) error {
 		var s Settings
 		if env.Settings == nil {
@@ -60,13 +69,17 @@ func Mount(subscribers *persons.Component) component.Mount {
 		if s.Listen == "" || subscribers.Service == nil {
 			return input.Usage(errors.New(`it needs the settings "listen" and "url", and the component persons`))
 		}
+		if s.Brand.Logo != "" {
+			s.Brand.Logo = env.Path(s.Brand.Logo)
+		}
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+			Brand: s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}
+		self.Settings, self.Provider = s, provider
 		env.Go(provider.Run)
 		env.Check(Name, dir.check)
 		env.Expires(provider.Expiries)

@@ -25,7 +25,7 @@ func columns() map[string]string {
 		"enroll_credentials.secret": "id",
 
 		"admins.list":                 "id",
-		"credential_key.private_key":  "id",
+		"credential_keys.private_key": "generation",
 		"match_keys.seed":             "epoch",
 		"match_membership.client_key": "id",
 		"oidc_keys.jwks":              "generation",
