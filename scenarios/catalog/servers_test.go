@@ -105,9 +105,13 @@ func (d *desk) spectrum() {
 	defer stop()
 	var registered struct{ RegistrationResponse [1]struct{ CBSDID string } }
 	d.Check(json.Unmarshal(d.curl(`"responseCode":0`, url+"/v1.2/registration", "-d", `{"registrationRequest": [{"userId": "u", "fccId": "f",
-		"cbsdSerialNumber": "1", "installationParam": {"latitude": 39, "longitude": -98}}]}`), &registered))
+		"cbsdSerialNumber": "1", "cbsdCategory": "A", "installationParam": {"latitude": 39, "longitude": -98, "indoorDeployment": true}}]}`), &registered))
 	d.curl(`"responseCode":400`, url+"/v1.2/grant", "-d", `{"grantRequest": [{"cbsdId": "`+registered.RegistrationResponse[0].CBSDID+`",
 		"operationParam": {"maxEirp": 1, "operationFrequencyRange": {"lowFrequency": 3620e6, "highFrequency": 3630e6}}}]}`)
+	id := `"cbsdId": "` + registered.RegistrationResponse[0].CBSDID + `"`
+	d.curl(`"availableChannel":[]`, url+"/v1.2/spectrumInquiry", "-d",
+		`{"spectrumInquiryRequest": [{`+id+`, "inquiredSpectrum": [{"lowFrequency": 3550e6, "highFrequency": 3700e6}]}]}`)
+	d.curl(`"responseCode":0`, url+"/v1.2/deregistration", "-d", `{"deregistrationRequest": [{`+id+`}]}`)
 }
 
 func (d *desk) circulation() {

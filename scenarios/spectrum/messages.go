@@ -3,6 +3,7 @@ package spectrum
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -15,28 +16,40 @@ const (
 	codeMissingParam = 102
 	codeInvalidValue = 103
 	codeRegPending   = 200
+	codeUnsupported  = 300
 	codeInterference = 400
 	codeConflict     = 401
 	codeTerminated   = 500
 )
 
-// A request holds the fields that the adapter reads, from all four kinds of request.
+// categoryEIRP is the highest EIRP of each category of radio, in dBm/10 MHz (47 CFR 96.41(b)).
+var categoryEIRP = map[string]float64{"A": 30, "B": 47}
+
+const (
+	maxOutdoorHeight = 6    // metres, for an antenna of category A (47 CFR 96.43(a))
+	maxSpan          = 2000 // MHz that the contract searches in one query
+)
+
+// A request holds the fields that the adapter reads, from all kinds of request.
 type request struct {
 	UserID       string `json:"userId"`
 	FCCID        string `json:"fccId"`
 	SerialNumber string `json:"cbsdSerialNumber"`
+	Category     string `json:"cbsdCategory"`
+	Installer    any    `json:"cpiSignatureData"`
 	Installation struct {
-		Latitude  *float64 `json:"latitude"`
-		Longitude *float64 `json:"longitude"`
+		Latitude   *float64 `json:"latitude"`
+		Longitude  *float64 `json:"longitude"`
+		Height     *float64 `json:"height"` // metres
+		Indoor     *bool    `json:"indoorDeployment"`
+		Capability *float64 `json:"eirpCapability"` // dBm/10 MHz
 	} `json:"installationParam"`
 
-	CBSDID    string `json:"cbsdId"`
+	CBSDID    string           `json:"cbsdId"`
+	Inquired  []frequencyRange `json:"inquiredSpectrum"`
 	Operation struct {
-		MaxEIRP *float64 `json:"maxEirp"` // dBm/MHz
-		Range   struct {
-			Low  *float64 `json:"lowFrequency"` // Hz
-			High *float64 `json:"highFrequency"`
-		} `json:"operationFrequencyRange"`
+		MaxEIRP *float64       `json:"maxEirp"` // dBm/MHz
+		Range   frequencyRange `json:"operationFrequencyRange"`
 	} `json:"operationParam"`
 
 	GrantID string `json:"grantId"`
@@ -44,15 +57,30 @@ type request struct {
 	Renew   bool   `json:"grantRenew"`
 }
 
+// A frequencyRange is in Hz.
+type frequencyRange struct {
+	Low  *float64 `json:"lowFrequency"`
+	High *float64 `json:"highFrequency"`
+}
+
+// A channel is an item of the answer to a spectrum inquiry.
+type channel struct {
+	Range   frequencyRange `json:"frequencyRange"`
+	Type    string         `json:"channelType"`
+	Rule    string         `json:"ruleApplied"`
+	MaxEIRP float64        `json:"maxEirp"` // dBm/MHz
+}
+
 // A response is the answer to one request of any kind.
 type response struct {
-	CBSDID             string `json:"cbsdId,omitempty"`
-	GrantID            string `json:"grantId,omitempty"`
-	GrantExpireTime    string `json:"grantExpireTime,omitempty"`
-	TransmitExpireTime string `json:"transmitExpireTime,omitempty"`
-	HeartbeatInterval  int    `json:"heartbeatInterval,omitempty"`
-	ChannelType        string `json:"channelType,omitempty"`
-	Status             status `json:"response"`
+	CBSDID             string    `json:"cbsdId,omitempty"`
+	GrantID            string    `json:"grantId,omitempty"`
+	GrantExpireTime    string    `json:"grantExpireTime,omitempty"`
+	TransmitExpireTime string    `json:"transmitExpireTime,omitempty"`
+	HeartbeatInterval  int       `json:"heartbeatInterval,omitempty"`
+	ChannelType        string    `json:"channelType,omitempty"`
+	Channels           []channel `json:"availableChannel,omitzero"`
+	Status             status    `json:"response"`
 }
 
 type status struct {
@@ -73,44 +101,91 @@ func parseRequest(kind string, data []byte) (r request, _ status) {
 		}
 		return r, status{Code: codeInvalidValue, Message: "the request is not an object"}
 	}
-	place, op := r.Installation, r.Operation
-	present := map[string]bool{"cbsdId": r.CBSDID != "", "grantId": r.GrantID != ""}
+	present := map[string]bool{"cbsdId": r.CBSDID != ""}
 	switch kind {
 	case "registration":
 		present = map[string]bool{"userId": r.UserID != "", "fccId": r.FCCID != "", "cbsdSerialNumber": r.SerialNumber != ""}
+	case "spectrumInquiry":
+		present["inquiredSpectrum"] = len(r.Inquired) > 0
 	case "grant":
-		present = map[string]bool{"cbsdId": r.CBSDID != "", "maxEirp": op.MaxEIRP != nil, "lowFrequency": op.Range.Low != nil,
-			"highFrequency": op.Range.High != nil}
+		present["maxEirp"] = r.Operation.MaxEIRP != nil
 	case "heartbeat":
-		present["operationState"] = r.State != ""
+		present["grantId"], present["operationState"] = r.GrantID != "", r.State != ""
+	case "relinquishment":
+		present["grantId"] = r.GrantID != ""
 	}
 	if names := absent(present); names != nil {
 		return r, status{codeMissingParam, "a required parameter is missing", names}
 	}
 	switch kind {
 	case "registration":
-		if names := absent(map[string]bool{"latitude": place.Latitude != nil, "longitude": place.Longitude != nil}); names != nil {
-			return r, status{codeRegPending, "the radio's position is missing", names}
-		}
-		if math.Abs(*place.Latitude) > 90 {
-			return r, invalid("latitude", "the latitude is out of range")
-		}
-		if math.Abs(*place.Longitude) > 180 {
-			return r, invalid("longitude", "the longitude is out of range")
-		}
+		return r, checkInstallation(r)
+	case "spectrumInquiry":
+		return r, checkRanges("inquiredSpectrum", r.Inquired...)
 	case "grant":
-		if *op.Range.Low < 0 || *op.Range.Low >= *op.Range.High || *op.Range.High > 3e12 {
-			return r, invalid("operationFrequencyRange", "the range is empty or out of bounds")
-		}
-		if math.Abs(*op.MaxEIRP) > 137 {
+		if math.Abs(*r.Operation.MaxEIRP) > 137 {
 			return r, invalid("maxEirp", "the power is out of range")
 		}
+		return r, checkRanges("operationFrequencyRange", r.Operation.Range)
 	case "heartbeat":
 		if r.State != "AUTHORIZED" && r.State != "GRANTED" {
 			return r, invalid("operationState", "the state is neither AUTHORIZED nor GRANTED")
 		}
 	}
 	return r, status{}
+}
+
+// checkInstallation checks that a registration has a position, and that the radio is installed as its category allows.
+func checkInstallation(r request) status {
+	if r.Installer != nil {
+		return invalid("cpiSignatureData", "an installer's signature is not supported; send installationParam")
+	}
+	place := r.Installation
+	outdoorA := r.Category == "A" && place.Indoor != nil && !*place.Indoor
+	if names := absent(map[string]bool{"cbsdCategory": r.Category != "", "latitude": place.Latitude != nil, "longitude": place.Longitude != nil,
+		"indoorDeployment": place.Indoor != nil, "height": place.Height != nil || !outdoorA}); names != nil {
+		return status{codeRegPending, "a parameter of the installation is missing", names}
+	}
+	switch limit, known := categoryEIRP[r.Category]; {
+	case !known:
+		return invalid("cbsdCategory", "the category is neither A nor B")
+	case math.Abs(*place.Latitude) > 90:
+		return invalid("latitude", "the latitude is out of range")
+	case math.Abs(*place.Longitude) > 180:
+		return invalid("longitude", "the longitude is out of range")
+	case place.Capability != nil && (*place.Capability < -127 || *place.Capability > limit):
+		return invalid("eirpCapability", fmt.Sprintf("category %s allows -127 to %g dBm/10 MHz", r.Category, limit))
+	case r.Category == "B" && *place.Indoor:
+		return invalid("indoorDeployment", "a radio of category B must be outdoors")
+	case outdoorA && *place.Height > maxOutdoorHeight:
+		return invalid("height", "an outdoor antenna of category A may be at most 6 m high; give its height above ground")
+	}
+	return status{}
+}
+
+// checkRanges checks the frequency ranges in the parameter with this name. There must be at least one.
+func checkRanges(name string, ranges ...frequencyRange) status {
+	for _, r := range ranges {
+		if names := absent(map[string]bool{"lowFrequency": r.Low != nil, "highFrequency": r.High != nil}); names != nil {
+			return status{codeMissingParam, "a required parameter is missing", names}
+		}
+		if *r.Low < 0 || *r.Low >= *r.High || *r.High > 3e12 {
+			return invalid(name, "the range is empty or out of bounds")
+		}
+	}
+	if low, high := hull(ranges...); high-low > maxSpan || len(ranges) > maxGrants {
+		return status{Code: codeUnsupported, Message: fmt.Sprintf("a request covers at most %d ranges within %d MHz", maxGrants, maxSpan)}
+	}
+	return status{}
+}
+
+// hull returns the smallest range of whole MHz that contains the ranges.
+func hull(ranges ...frequencyRange) (low, high int64) {
+	low = math.MaxInt64
+	for _, r := range ranges {
+		low, high = min(low, int64(*r.Low/1e6)), max(high, int64(math.Ceil(*r.High/1e6)))
+	}
+	return low, max(low+1, high)
 }
 
 func absent(present map[string]bool) (names []string) {

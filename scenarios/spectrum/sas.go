@@ -1,6 +1,7 @@
 package spectrum
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -44,7 +45,8 @@ type sas struct {
 // A radio is the registration of one certificate.
 type radio struct {
 	certificate         []byte
-	latitude, longitude int64 // millionths of a degree
+	latitude, longitude int64   // millionths of a degree
+	maxEIRP             float64 // dBm/MHz, by the category and the capability
 
 	mu     sync.Mutex // held while a request is answered
 	grants map[string]*grant
@@ -62,12 +64,12 @@ type permission struct {
 	Until   int64  `json:"until"`
 }
 
-// NewSAS returns the handler of the four messages under /v1.2/. Its server must ask for client certificates, and need
+// NewSAS returns the handler of the six messages under /v1.2/. Its server must ask for client certificates, and need
 // not verify their chains.
 func NewSAS(cfg Config) http.Handler {
 	s := &sas{Config: cfg, radios: map[string]*radio{}}
 	mux := http.NewServeMux()
-	for _, kind := range []string{"registration", "grant", "heartbeat", "relinquishment"} {
+	for _, kind := range []string{"registration", "spectrumInquiry", "grant", "heartbeat", "relinquishment", "deregistration"} {
 		mux.HandleFunc("POST /v1.2/"+kind, func(w http.ResponseWriter, r *http.Request) { s.serve(kind, w, r) })
 	}
 	return mux
@@ -92,6 +94,9 @@ func (s *sas) serve(kind string, w http.ResponseWriter, r *http.Request) {
 		out := &responses[i]
 		if kind == "heartbeat" {
 			out.TransmitExpireTime = timestamp(s.Now().Unix()) // stops the radio unless the heartbeat succeeds
+		}
+		if kind == "registration" && i == 0 {
+			s.deregister(certificate) // A radio that registers again loses its grants, also if it is refused.
 		}
 		switch {
 		case problem.Code != codeSuccess:
@@ -136,19 +141,20 @@ func cbsdID(certificate []byte) string {
 
 // mayTransmit asks the contract. It rounds range and power outwards, so a lease never covers more than it says.
 func (s *sas) mayTransmit(ctx context.Context, r *radio, g *grant) (p permission, err error) {
-	low := int64(g.low / 1e6)
+	low, high := hull(frequencyRange{&g.low, &g.high})
 	err = s.Ledger.Query(ctx, Contract, "may_transmit", scenarios.Args{
 		"certificate": r.certificate, "latitude": r.latitude, "longitude": r.longitude, "eirp": int64(math.Ceil(g.eirp)),
-		"mhz": []any{low, max(low+1, int64(math.Ceil(g.high/1e6)))},
+		"mhz": []any{low, high},
 	}, &p)
 	return p, err
 }
 
-// register registers a radio. As the protocol demands, a repeated registration deletes the radio's grants.
+// register registers a radio whose certificate is good.
 func (s *sas) register(ctx context.Context, certificate []byte, req request, out *response) (status, error) {
 	r := &radio{certificate: certificate, grants: map[string]*grant{},
 		latitude: int64(math.Round(*req.Installation.Latitude * 1e6)), longitude: int64(math.Round(*req.Installation.Longitude * 1e6))}
-	p, err := s.mayTransmit(ctx, r, &grant{}) // only the device's status matters here
+	r.maxEIRP = *cmp.Or(req.Installation.Capability, new(categoryEIRP[req.Category])) - 10 // from 10 MHz to 1 MHz
+	p, err := s.mayTransmit(ctx, r, &grant{})                                              // only the device's status matters here
 	if err != nil || p.Verdict == "bad-device" {
 		return badDevice(), err
 	}
@@ -157,6 +163,13 @@ func (s *sas) register(ctx context.Context, certificate []byte, req request, out
 	defer s.mu.Unlock()
 	s.radios[out.CBSDID] = r
 	return status{}, nil
+}
+
+// deregister deletes a radio's registration and its grants.
+func (s *sas) deregister(certificate []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.radios, cbsdID(certificate))
 }
 
 func badDevice() status {
@@ -174,8 +187,14 @@ func (s *sas) answer(ctx context.Context, kind string, certificate []byte, req r
 	out.CBSDID = req.CBSDID
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if kind == "grant" {
+	switch kind {
+	case "spectrumInquiry":
+		return s.inquire(ctx, r, req, out)
+	case "grant":
 		return s.grant(ctx, r, req, out)
+	case "deregistration":
+		s.deregister(certificate)
+		return status{}, nil
 	}
 	if r.grants[req.GrantID] == nil {
 		return invalid("grantId", "the radio has no such grant"), nil
@@ -188,12 +207,40 @@ func (s *sas) answer(ctx context.Context, kind string, certificate []byte, req r
 	return status{}, nil
 }
 
+// inquire lists the parts of the inquired ranges for which the radio would get a grant now.
+func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response) (status, error) {
+	var found struct {
+		Good     bool
+		Channels []struct {
+			MHz     [2]float64
+			MaxEIRP float64 `json:"max_eirp"`
+		}
+	}
+	from, to := hull(req.Inquired...)
+	err := s.Ledger.Query(ctx, Contract, "channels", scenarios.Args{
+		"certificate": r.certificate, "latitude": r.latitude, "longitude": r.longitude, "mhz": []any{from, to}}, &found)
+	if err != nil || !found.Good {
+		return badDevice(), err
+	}
+	out.Channels = []channel{}
+	for _, inquired := range req.Inquired {
+		for _, c := range found.Channels {
+			if low, high := max(*inquired.Low, c.MHz[0]*1e6), min(*inquired.High, c.MHz[1]*1e6); low < high {
+				out.Channels = append(out.Channels, channel{frequencyRange{&low, &high}, "PAL", "FCC_PART_96", min(c.MaxEIRP, r.maxEIRP)})
+			}
+		}
+	}
+	return status{}, nil
+}
+
 func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (status, error) {
 	g := &grant{low: *req.Operation.Range.Low, high: *req.Operation.Range.High, eirp: *req.Operation.MaxEIRP}
 	p, err := s.mayTransmit(ctx, r, g)
 	switch {
 	case err != nil || p.Verdict == "bad-device":
 		return badDevice(), err
+	case g.eirp > r.maxEIRP:
+		return invalid("maxEirp", fmt.Sprintf("the radio's category and capability allow at most %g dBm/MHz", r.maxEIRP)), nil
 	case p.Verdict == "eirp-too-high":
 		return invalid("maxEirp", "the power is above the licence's cap"), nil
 	case p.Verdict != "allowed":
@@ -234,7 +281,7 @@ func (s *sas) heartbeat(ctx context.Context, r *radio, req request, out *respons
 		return status{Code: codeTerminated, Message: "the lease no longer covers the grant"}, nil
 	}
 	if req.Renew {
-		out.GrantExpireTime = timestamp(g.expires) // a grant always lasts as long as its lease
+		out.GrantExpireTime = timestamp(min(g.expires, p.Until)) // a grant lasts as long as its lease
 	}
 	out.TransmitExpireTime = timestamp(min(now+maxTransmit, p.Until, g.expires))
 	return status{}, nil

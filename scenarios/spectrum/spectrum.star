@@ -1,11 +1,11 @@
-"""Lets an operator rent idle licensed spectrum to another operator, whose radios may then use it.
+"""Lets an operator rent idle licensed spectrum to another operator, whose radios or users may then use it.
 
 Frequencies are in MHz, power is EIRP in dBm/MHz, positions are in millionths of a degree, times are Unix seconds, and
 money is in cents. Every range is a pair [start, end] that excludes its end.
 """
 
-load("lib.star", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps", "require_role",
-     "signers_with")
+load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "month_interval", "month_of", "overlaps",
+     "require_role", "role", "signers_with")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -17,6 +17,8 @@ IN_THE_PAST = 7
 LEASES_OVERLAP = 8
 ALREADY_ENDED = 9
 TOO_MANY = 10
+REVOKED = 11
+ABOVE_ALLOWANCE = 12
 
 # To find overlaps, the contract keeps one list of the current licences in each band of 100 MHz, and one list of the
 # current leases of each licence. A call must be able to check a whole list.
@@ -36,7 +38,7 @@ def check_range(name, pair, low = 0, high = 1 << 37):
 
 def add_to_band(band, id, mhz, latitude, longitude, term):
     bucket = "current/licences/%d" % band
-    current = [other for other in state.get(bucket, []) if other[4][1] > now()]
+    current = [other for other in state.get(bucket, []) if other[4][1] > now() and not state.get("revoked/" + other[0])]
     for other, other_mhz, other_latitude, other_longitude, other_term in current:
         if overlaps(mhz, other_mhz) and overlaps(latitude, other_latitude) and overlaps(longitude, other_longitude):
             require(not overlaps(term, other_term), LICENCES_OVERLAP, "the licence overlaps licence " + other)
@@ -61,35 +63,64 @@ def licence(id, owner, mhz, latitude, longitude, term, max_eirp):
 
 command(licence, id = str, owner = str, mhz = [int], latitude = [int], longitude = [int], term = [int], max_eirp = int)
 
-def offer(id, licence, mhz, window, price):
-    """Offers part of a licence at a price per MHz and hour. A trader of the licence's owner signs."""
+def revoke(licence):
+    """Revokes a licence now, which ends its offers and leases without a fee. The licence's regulator signs."""
+    held = find("licence", licence)
+    require_role("regulator", by = held["regulator"], kind = "regulator")
+    require(now() < held["term"][1] and not state.get("revoked/" + licence), ALREADY_ENDED, "the licence has ended")
+
+    # One call cannot rewrite every lease, so readers apply this time: see settle.
+    state.put("revoked/" + licence, now())
+    state.put("licence/" + licence, dict(held, term = cut(held["term"], now())))
+    emit("revoked", licence = licence)
+
+command(revoke, licence = str)
+
+def cut(window, time):
+    """Returns the part of a window that lies before a time. It may be empty."""
+    return [window[0], max(window[0], min(window[1], time))]
+
+def offer(id, licence, mhz, window, price, notice = HOUR, cancel_bp = 2500):
+    """Offers part of a licence at a price per MHz and hour. A trader of the licence's owner signs.
+
+    The owner can end a lease with a notice of so many seconds. A tenant that ends a lease pays cancel_bp basis points of
+    the price for the time that it gives up.
+    """
     held = find("licence", licence)
     require_role("trader", by = held["owner"])
     key = new_key("offer", id)
     check_range("mhz", mhz)
     check_range("window", window)
     require(price >= 0 and price < 1 << 32, BAD_ARGUMENT, "the price is out of range")
+    require(contains([1, 366 * DAY], notice), BAD_ARGUMENT, "the notice must be between a second and a year")
+    require(contains([1, 10001], cancel_bp), BAD_ARGUMENT, "cancel_bp must be between 1 and 10,000")
     require(inside(mhz, held["mhz"]) and inside(window, held["term"]), OUTSIDE_LICENCE, "the offer is outside the licence")
-    state.put(key, {"id": id, "licence": licence, "owner": held["owner"], "mhz": mhz, "window": window, "price": price})
+    state.put(key, {"id": id, "licence": licence, "owner": held["owner"], "mhz": mhz, "window": window, "price": price,
+                    "notice": notice, "cancel_bp": cancel_bp})
 
-command(offer, id = str, licence = str, mhz = [int], window = [int], price = int)
+command(offer, id = str, licence = str, mhz = [int], window = [int], price = int, notice = int, cancel_bp = int)
 
-def save_lease(record):
-    """Stores a lease, and returns its charge. The whole charge belongs to the month in which the lease starts."""
-    mhz, window = record["mhz"], record["window"]
-    record["charge"] = div_round(record["price"] * (mhz[1] - mhz[0]) * (window[1] - window[0]), HOUR)
-    state.put("lease/" + record["id"], record)
-    state.put("/".join(["charge", month_of(window[0]), record["tenant"], record["owner"], record["id"]]), record["charge"])
-    return record["charge"]
-
-def lease(id, offer, mhz, window):
-    """Leases part of an offer, and returns the charge. A trader of the tenant, an operator, signs. No two leases overlap."""
-    tenant = acting_for("trader", "operator")
+def withdraw(offer):
+    """Withdraws an offer. Its leases continue. A trader of the owner signs."""
     offered = find("offer", offer)
-    new_key("lease", id)
+    require_role("trader", by = offered["owner"])
+    state.put("offer/" + offer, dict(offered, window = cut(offered["window"], now())))
+
+command(withdraw, offer = str)
+
+def settle(record):
+    """Returns a lease with its charge. The window of the result ends no later than the licence's revocation."""
+    mhz, window = record["mhz"], cut(record["window"], state.get("revoked/" + record["licence"], 1 << 37))
+    billed = 10000 * (window[1] - window[0]) + record["cancel_bp"] * record["cancelled"]
+    return dict(record, window = window, charge = div_round(record["price"] * (mhz[1] - mhz[0]) * billed, 10000 * HOUR))
+
+def add_lease(id, offered, tenant, mhz, window, user = None):
+    """Stores a new lease, and returns its charge. The whole charge belongs to the month in which the lease starts."""
+    key = new_key("lease", id)
     require(tenant != offered["owner"], BAD_ARGUMENT, "an owner cannot lease its own spectrum")
     check_range("mhz", mhz)
     check_range("window", window)
+    require(not state.get("revoked/" + offered["licence"]), REVOKED, "the licence is revoked")
     require(inside(mhz, offered["mhz"]) and inside(window, offered["window"]), OUTSIDE_OFFER, "the lease is outside the offer")
     require(window[0] >= now(), IN_THE_PAST, "the lease starts in the past")
     bucket = "current/leases/" + offered["licence"]
@@ -102,65 +133,127 @@ def lease(id, offer, mhz, window):
     own = [other for other in current if other[3] == tenant]
     require(len(own) < MAX_CURRENT - len(current), TOO_MANY, "the tenant has too many current leases of this licence")
     state.put(bucket, current + [[id, mhz, window, tenant]])
+    record = dict(offered, id = id, offer = offered["id"], tenant = tenant, user = user, mhz = mhz, window = window, cancelled = 0)
+    state.put(key, record)
+    state.put("/".join(["month", month_of(window[0]), tenant, offered["owner"], id]), id)
     emit("leased", lease = id)
-    return save_lease({"id": id, "offer": offer, "licence": offered["licence"], "owner": offered["owner"], "tenant": tenant,
-                       "mhz": mhz, "window": window, "price": offered["price"]})
+    return settle(record)["charge"]
+
+def lease(id, offer, mhz, window):
+    """Leases part of an offer, and returns the charge. A trader of the tenant, an operator, signs. No two leases overlap."""
+    return add_lease(id, find("offer", offer), acting_for("trader", "operator"), mhz, window)
 
 command(lease, id = str, offer = str, mhz = [int], window = [int])
 
+def admit(id, offer, operator, mhz, until):
+    """Admits another operator's user to part of an offer from now on, and returns the charge. The result is a lease.
+
+    The user and a gateway of the offer's owner sign. The operator has given the user's key the role "user", and pays.
+    The role's scope is the user's allowance: the most cents that their admissions on one day may cost.
+    """
+    offered = find("offer", offer)
+    require_role("gateway", by = offered["owner"])
+    users = signers_with("user", by = operator, kind = "operator")
+    require(len(users) == 1, MISSING_ROLE, "exactly one user that the operator appointed must sign")
+    charge = add_lease(id, offered, operator, mhz, [now(), until], users[0].key)
+    key, allowance = "spent/%s/%s" % (operator, users[0].key.hex()), role(users[0], "user", operator).scope
+    require(allowance.isdigit(), ABOVE_ALLOWANCE, "the scope of the user's role is not a number of cents")
+    day, spent = state.get(key, [0, 0])
+    spent = charge + (spent if day == now() // DAY else 0)
+    require(spent <= int(allowance, 10), ABOVE_ALLOWANCE, "today's admissions would cost %d cents, above the allowance" % spent)
+    state.put(key, [now() // DAY, spent])
+    return charge
+
+command(admit, id = str, offer = str, operator = str, mhz = [int], until = int)
+
 def end(lease):
-    """Ends a lease now, and returns the reduced charge. A trader of the tenant or the licence's regulator signs."""
-    record = find("lease", lease)
-    regulator = find("licence", record["licence"])["regulator"]
-    allowed = signers_with("trader", by = record["tenant"]) or signers_with("regulator", by = regulator, kind = "regulator")
-    require(allowed, MISSING_ROLE, "only the tenant's trader or the regulator can end a lease")
-    start, until = record["window"]
-    require(max(start, now()) < until, ALREADY_ENDED, "the lease has ended")
-    record["window"] = [start, max(start, now())]
+    """Shortens a lease, and returns its new charge.
+
+    The tenant's trader or the admitted user ends it now, for the cancellation fee. The owner's trader ends it after the
+    notice. The regulator, or both sides together, end it now without a fee.
+    """
+    record = settle(find("lease", lease))
+    regulator = signers_with("regulator", by = find("licence", record["licence"])["regulator"], kind = "regulator")
+    tenant = signers_with("trader", by = record["tenant"]) or record["user"] in [s.key for s in signers()]
+    owner = signers_with("trader", by = record["owner"])
+    require(regulator or tenant or owner, MISSING_ROLE, "only a side of the lease or the regulator can end it")
+    window = cut(record["window"], now() if regulator or tenant else now() + record["notice"])
+    require(window != record["window"], ALREADY_ENDED, "the lease ends by that time already")
+    if not regulator and not owner:
+        record["cancelled"] += record["window"][1] - window[1]
+    record = settle(dict(record, window = window))
+    state.put("lease/" + lease, record)
     bucket = "current/leases/" + record["licence"]
-    state.put(bucket, [other for other in state.get(bucket) if other[0] != lease] or None)
-    emit("ended", lease = lease)
-    return save_lease(record)
+    kept = [[lease, record["mhz"], window, record["tenant"]]] if window[0] < window[1] else []
+    state.put(bucket, [other for other in state.get(bucket) if other[0] != lease] + kept or None)
+    emit("ended", lease = lease, at = window[1])
+    return record["charge"]
 
 command(end, lease = str)
+
+def running(lease):
+    """Reports whether a lease runs now. An admission runs only while the user's operator still appoints the user."""
+    record = settle(find("lease", lease))
+    return contains(record["window"], now()) and (not record["user"] or bool(pki.roles(record["user"], "user", record["tenant"])))
+
+query(running, lease = str)
+
+def channels(certificate, latitude, longitude, mhz):
+    """Returns whether a radio is good, and the running leases that it may use at a position and that overlap a range.
+
+    The tenant's radios use a lease. The owner's radios serve an admitted user.
+    """
+    check_range("mhz", mhz)
+    require(mhz[1] - mhz[0] <= 20 * BAND, BAD_ARGUMENT, "the range is more than 2,000 MHz wide")
+    radio, found = pki.certificate(certificate), {}
+    if not radio or not radio.good:
+        return {"good": False, "channels": []}
+    for band in range(mhz[0] // BAND, (mhz[1] - 1) // BAND + 1):
+        for licence, _, latitudes, longitudes, _ in state.get("current/licences/%d" % band, []):
+            if not contains(latitudes, latitude) or not contains(longitudes, longitude):
+                continue
+            held = find("licence", licence)
+            for id, leased, window, tenant in state.get("current/leases/" + licence, []):
+                if contains(window, now()) and overlaps(mhz, leased) and running(id):
+                    if radio.user == (held["owner"] if find("lease", id)["user"] else tenant):
+                        found[id] = {"lease": id, "mhz": leased, "until": window[1], "max_eirp": held["max_eirp"]}
+    return {"good": True, "channels": found.values()}
+
+query(channels, certificate = bytes, latitude = int, longitude = int, mhz = [int])
 
 def may_transmit(certificate, latitude, longitude, mhz, eirp):
     """Decides whether the radio with this certificate may transmit now.
 
     The verdict is "allowed", with the lease and its end, or "bad-device", "no-lease" or "eirp-too-high".
     """
-    check_range("mhz", mhz)
-    radio = pki.certificate(certificate)
-    if not radio or not radio.good:
-        return {"verdict": "bad-device"}
-    for licence, _, latitudes, longitudes, _ in state.get("current/licences/%d" % (mhz[0] // BAND), []):
-        if not contains(latitudes, latitude) or not contains(longitudes, longitude):
-            continue
-        for id, leased, window, tenant in state.get("current/leases/" + licence, []):
-            if contains(window, now()) and inside(mhz, leased) and tenant == radio.user:
-                if eirp > find("licence", licence)["max_eirp"]:
-                    return {"verdict": "eirp-too-high"}
-                return {"verdict": "allowed", "lease": id, "until": window[1]}
-    return {"verdict": "no-lease"}
+    found = channels(certificate, latitude, longitude, mhz)
+    for channel in found["channels"]:
+        if inside(mhz, channel["mhz"]):
+            if eirp > channel["max_eirp"]:
+                return {"verdict": "eirp-too-high"}
+            return {"verdict": "allowed", "lease": channel["lease"], "until": channel["until"]}
+    return {"verdict": "no-lease" if found["good"] else "bad-device"}
 
 query(may_transmit, certificate = bytes, latitude = int, longitude = int, mhz = [int], eirp = int)
 
 def statement(payer, payee, month):
     """Returns what two organisations owe each other for the leases that start in a month, such as "2030-01".
 
-    net is what the payer pays. It is negative if the payee owes more.
+    net is what the payer pays. It is negative if the payee owes more. It can change until final is true.
     """
-    month_interval(month)
-    owes = sum([charge for _, charge in state.scan("charge/%s/%s/%s/" % (month, payer, payee))])
-    is_owed = sum([charge for _, charge in state.scan("charge/%s/%s/%s/" % (month, payee, payer))])
-    return {"owes": owes, "is_owed": is_owed, "net": owes - is_owed}
+    final, totals = now() >= month_interval(month)[1], []
+    for tenant, owner in [(payer, payee), (payee, payer)]:
+        leases = [settle(find("lease", id)) for _, id in state.scan("month/%s/%s/%s/" % (month, tenant, owner))]
+        final = final and all([record["window"][1] <= now() for record in leases])
+        totals.append(sum([record["charge"] for record in leases]))
+    return {"owes": totals[0], "is_owed": totals[1], "net": totals[0] - totals[1], "final": final}
 
 query(statement, payer = str, payee = str, month = str)
 
 def records(kind):
     """Lists the records of one kind: "licence", "offer" or "lease"."""
     require(kind in ("licence", "offer", "lease"), BAD_ARGUMENT, "there is no such kind of record")
-    return state.page(kind + "/")
+    return state.page(kind + "/", lambda _, record: settle(record) if kind == "lease" else record)
 
 paged_query(records, kind = str)
 
@@ -215,12 +308,46 @@ def test_ending_a_lease_frees_its_spectrum(t):
     regulator, a, b, _ = market(t)
     terms = {"offer": "O", "mhz": [3620, 3630], "window": hours(10, 14)}
     t.call("lease", b, terms, id = "1")
-    t.refused(MISSING_ROLE, "end", a, lease = "1")
+    t.refused(MISSING_ROLE, "end", t.service_key("rival", "trader"), lease = "1")
     t.equal(t.call("end", regulator, lease = "1"), 0)
     t.refused(ALREADY_ENDED, "end", b, lease = "1")
-    t.call("lease", b, terms, id = "2")
-    t.equal(t.query("statement", payer = "a", payee = "b", month = "2030-01"), {"owes": 0, "is_owed": 4800, "net": -4800})
+    for id, signed, charge in [("2", [b], 1200), ("3", [a, b], 0), ("4", [a], 0)]:
+        t.call("lease", b, terms, id = id)
+        t.equal(t.call("end", lease = id, *signed), charge)
+    t.call("lease", b, terms, id = "5")
+    t.set_time(hours(11, 11)[0])
+    t.equal(t.call("end", a, lease = "5"), 2400)
+    t.refused(LEASES_OVERLAP, "lease", b, terms, id = "6", window = hours(11, 13))
+    t.call("withdraw", a, offer = "O")
+    t.refused(OUTSIDE_OFFER, "lease", b, terms, id = "6", window = hours(12, 13))
+    t.true(t.query("running", lease = "5"), "the lease runs during the notice")
+    t.equal(t.query("statement", payer = "a", payee = "b", month = "2030-01"), {"owes": 0, "is_owed": 3600, "net": -3600, "final": False})
     t.equal(t.query("statement", payer = "a", payee = "b", month = "2030-02")["net"], 0)
+
+def test_revoking_a_licence_ends_its_leases(t):
+    regulator, a, b, terms = market(t)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(0, 900))
+    t.advance(HOUR)
+    t.refused(MISSING_ROLE, "revoke", t.service_key(t.organisation("abroad", "regulator"), "regulator"), licence = "L")
+    t.call("revoke", regulator, licence = "L")
+    t.equal(t.query("running", lease = "1"), False)
+    t.refused(REVOKED, "lease", b, id = "2", offer = "O", mhz = [3630, 3640], window = hours(2, 3))
+    t.call("licence", regulator, dict(terms, owner = "b"), id = "M")
+    t.advance(31 * DAY)
+    t.refused(ALREADY_ENDED, "revoke", regulator, licence = "L")
+    t.equal(t.query("statement", payer = "b", payee = "a", month = "2030-01"), {"owes": 1200, "is_owed": 0, "net": 1200, "final": True})
+
+def test_a_user_is_admitted_within_their_allowance(t):
+    market(t)
+    gateway, user = t.service_key("a", "gateway"), t.bare_key("b", "user", "200")
+    terms = {"offer": "O", "operator": "b", "mhz": [3620, 3621], "until": t.now() + HOUR}
+    t.refused(MISSING_ROLE, "admit", t.service_key("b", "gateway"), user, terms, id = "1")
+    t.refused(MISSING_ROLE, "admit", gateway, t.bare_key("a", "user", "200"), terms, id = "1")
+    t.refused(ABOVE_ALLOWANCE, "admit", gateway, t.bare_key("b", "user"), terms, id = "1")
+    t.equal(t.call("admit", gateway, user, terms, id = "1"), 120)
+    t.equal(t.call("end", user, lease = "1"), 30)
+    t.refused(ABOVE_ALLOWANCE, "admit", gateway, user, terms, id = "2")
+    t.call("admit", gateway, user, terms, id = "2", until = t.advance(DAY) + HOUR)
 
 def test_only_the_tenant_transmits_and_only_during_the_lease(t):
     _, _, b, _ = market(t)

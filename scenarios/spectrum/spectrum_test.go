@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -112,6 +114,115 @@ func protocol(s *scenarios.Stage, observe func(string, []byte)) {
 	s.Equal("transmit time", radio.heartbeat(last, codeTerminated).TransmitExpireTime, timestamp(end.Unix()))
 }
 
+// installed returns a registration inside the licensed area, with more parameters of the installation.
+func installed(category string, parameters object) object {
+	r := registration(39, -98)
+	r["cbsdCategory"] = category
+	maps.Copy(r["installationParam"].(object), parameters)
+	return r
+}
+
+func inquiry(mhz ...float64) object {
+	var ranges []object
+	for pair := range slices.Chunk(mhz, 2) {
+		ranges = append(ranges, object{"lowFrequency": pair[0] * 1e6, "highFrequency": pair[1] * 1e6})
+	}
+	return object{"inquiredSpectrum": ranges}
+}
+
+// strongRadio returns a radio of op-two, which has leased 3590 to 3610 MHz under a licence that allows 40 dBm/MHz.
+func strongRadio(s *scenarios.Stage) *cbsd {
+	deploy(s)
+	day := s.NextDay()
+	licence, offer := licenceAndOffer("A", "op-one", 3550, 3650, 1, span(day, 4*time.Hour))
+	licence.Arguments["max_eirp"] = 40
+	s.Submit("regulator", licence)
+	s.Submit("op-one", offer)
+	s.Submit("op-two", lease("1", "A", 3590, 3610, span(day, 4*time.Hour)))
+	s.SetTime(day)
+	_, radios := startSAS(s, 1, nil)
+	return radios[0]
+}
+
+func TestRadioInquiresAndDeregisters(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		radio := strongRadio(s)
+		defer radio.server.Close()
+		available := func(mhz ...float64) (found []float64) {
+			for _, c := range radio.send("spectrumInquiry", inquiry(mhz...), codeSuccess).Channels {
+				found = append(found, *c.Range.Low/1e6, *c.Range.High/1e6, c.MaxEIRP)
+			}
+			return found
+		}
+		radio.send("registration", installed("A", object{"eirpCapability": 30}), codeSuccess)
+		s.Equal("channels", available(3550, 3700), []float64{3590, 3610, 20})
+		s.Equal("parts", available(3550, 3595.5, 3605, 3700, 3610, 3620), []float64{3590, 3595.5, 20, 3605, 3610, 20})
+		radio.send("spectrumInquiry", inquiry(), codeMissingParam)
+		radio.send("spectrumInquiry", object{"inquiredSpectrum": []object{{"lowFrequency": 1}}}, codeMissingParam)
+		radio.send("spectrumInquiry", inquiry(3600, 3550), codeInvalidValue)
+		radio.send("spectrumInquiry", inquiry(1, 2, 3550, 3560), codeUnsupported)
+
+		granted := radio.send("grant", grantRequest(3590, 3600, 20), codeSuccess).GrantID
+		radio.send("deregistration", object{}, codeSuccess)
+		radio.heartbeat(granted, codeInvalidValue)
+		radio.send("deregistration", object{}, codeInvalidValue)
+
+		radio.send("registration", registration(39, -98), codeSuccess)
+		id, granted := radio.id, radio.send("grant", grantRequest(3590, 3600, 20), codeSuccess).GrantID
+		radio.send("registration", registration(91, -98), codeInvalidValue)
+		radio.id = id
+		radio.heartbeat(granted, codeInvalidValue)
+
+		radio.send("registration", registration(39, -98), codeSuccess)
+		granted = radio.send("grant", grantRequest(3590, 3600, 20), codeSuccess).GrantID
+		s.Submit("op-one", call("end", scenarios.Args{"lease": "1"}))
+		renewed := radio.send("heartbeat", object{"grantId": granted, "operationState": "GRANTED", "grantRenew": true}, codeSuccess)
+		s.Equal("the grant's end after the owner's notice", renewed.GrantExpireTime, timestamp(s.World.Now().Unix()+3600))
+		s.Submit("regulator", call("revoke", scenarios.Args{"licence": "A"}))
+		radio.heartbeat(granted, codeTerminated)
+		s.Equal("channels of a revoked licence", available(3550, 3700), []float64(nil))
+		s.Revoke(radio.device)
+		radio.send("spectrumInquiry", inquiry(3550, 3700), codeBlacklisted)
+	})
+}
+
+func TestPowerLimits(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		radio := strongRadio(s)
+		defer radio.server.Close()
+		for _, test := range []struct {
+			registration object
+			limit        float64
+		}{
+			{installed("A", nil), 20},
+			{installed("A", object{"eirpCapability": 20}), 10},
+			{installed("A", object{"eirpCapability": 0, "indoorDeployment": false, "height": 6}), -10},
+			{installed("B", object{"indoorDeployment": false}), 37},
+			{installed("B", object{"indoorDeployment": false, "eirpCapability": 40}), 30},
+		} {
+			radio.send("registration", test.registration, codeSuccess)
+			radio.send("grant", grantRequest(3590, 3600, test.limit+0.1), codeInvalidValue)
+			radio.send("grant", grantRequest(3590, 3600, test.limit), codeSuccess)
+		}
+		for _, test := range []struct {
+			registration object
+			code         int
+			parameter    string
+		}{
+			{installed("", nil), codeRegPending, "cbsdCategory"},
+			{installed("C", nil), codeInvalidValue, "cbsdCategory"},
+			{installed("A", object{"eirpCapability": 31}), codeInvalidValue, "eirpCapability"},
+			{installed("A", object{"indoorDeployment": nil}), codeRegPending, "indoorDeployment"},
+			{installed("A", object{"indoorDeployment": false}), codeRegPending, "height"},
+			{installed("A", object{"indoorDeployment": false, "height": 6.1}), codeInvalidValue, "height"},
+			{installed("B", nil), codeInvalidValue, "indoorDeployment"},
+			{object{"userId": "u", "fccId": "f", "cbsdSerialNumber": "1", "cpiSignatureData": object{}}, codeInvalidValue, "cpiSignatureData"},
+		} {
+			s.Equal("parameter", radio.send("registration", test.registration, test.code).Status.Data, []string{test.parameter})
+		}
+	})
+}
+
 func TestHTTPErrors(t *testing.T) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		// The contract is not deployed, so every query fails.
@@ -140,6 +251,7 @@ func FuzzParseRequest(f *testing.F) {
 	f.Add([]byte(`{"cbsdId":"x","operationParam":{"maxEirp":1,"operationFrequencyRange":{"lowFrequency":1,"highFrequency":2}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		parseRequest("registration", data)
+		parseRequest("spectrumInquiry", data)
 		if r, s := parseRequest("grant", data); s.Code == codeSuccess && *r.Operation.Range.Low >= *r.Operation.Range.High {
 			t.Error("an empty range was accepted")
 		}

@@ -20,8 +20,8 @@ type messages struct {
 }
 
 func registration(latitude, longitude float64) object {
-	return object{"userId": "op-two", "fccId": "ACME-1", "cbsdSerialNumber": fmt.Sprint(latitude),
-		"installationParam": object{"latitude": latitude, "longitude": longitude}}
+	return object{"userId": "op-two", "fccId": "ACME-1", "cbsdSerialNumber": fmt.Sprint(latitude), "cbsdCategory": "A",
+		"installationParam": object{"latitude": latitude, "longitude": longitude, "indoorDeployment": true}}
 }
 
 func grantRequest(lowMHz, highMHz, eirp float64) object {
@@ -143,15 +143,33 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 	s.Narrate("       Another radio is stolen and its certificate is revoked. Its next heartbeat ends its grant (500).")
 
 	s.SetTime(day.Add(12*time.Hour + 20*time.Minute + 20*time.Second))
-	s.Equal("charge", fmt.Sprint(s.Call("op-two", Contract, "end", scenarios.Args{"lease": "morning"})), "2807")
+	s.Equal("charge", fmt.Sprint(s.Call("op-two", Contract, "end", scenarios.Args{"lease": "morning"})), "3305")
 	near.heartbeat(granted, codeTerminated)
-	s.Narrate("12:20  op-two ends the lease and owes 2,807 cents. Its radio must stop (500).")
+	s.Narrate("12:20  op-two ends the lease and owes 3,305 cents, which includes a quarter of the price of the rest. Its radio must stop (500).")
 
 	s.Equal("charge", fmt.Sprint(s.Submit("op-one", lease("evening", "B", 3660, 3680, span(day.Add(18*time.Hour), time.Hour)))), "1900")
 	var statement struct{ Net int }
 	s.Query(Contract, "statement", scenarios.Args{"payer": "op-two", "payee": "op-one", "month": day.Format("2006-01")}, &statement)
-	s.Equal("net", statement.Net, 907)
-	s.Narrate("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: op-two pays 907 net.")
+	s.Equal("net", statement.Net, 1405)
+	s.Narrate("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: op-two pays 1,405 net.")
+	visit(s, near, day.Add(18*time.Hour))
+}
+
+// visit admits a user of op-one to the band of op-two, where a radio of op-two serves them.
+func visit(s *scenarios.Stage, radio *cbsd, until time.Time) {
+	s.SetTime(until.Add(-time.Hour))
+	user := s.NewKey()
+	s.Appoint("op-one", Contract, "user", "500", user)
+	s.Appoint("op-two", Contract, "gateway", "", s.ServiceKey("op-two"))
+	s.Narrate("17:00  op-one publishes the key of one of its users, with an allowance of 500 cents a day.")
+	charge := s.Call("op-two", Contract, "admit", scenarios.Args{"id": "visit", "offer": "B", "operator": "op-one",
+		"mhz": []any{3660, 3665}, "until": until.Unix()}, user)
+	s.Equal("charge", fmt.Sprint(charge), "475")
+	granted := radio.send("grant", grantRequest(3660, 3665, 10), codeSuccess).GrantID
+	s.Narrate("       The user signs a request for 5 MHz of op-two's band. op-two admits them, and op-one owes 475 cents.")
+	s.Withdraw("op-one", Contract, "user", user)
+	radio.heartbeat(granted, codeTerminated)
+	s.Narrate("       op-one withdraws the key. The radio that serves the user must stop (500).")
 }
 
 // load prepares leases. Five of them share each licence, so that the overlap check has something to compare.
