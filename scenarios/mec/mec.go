@@ -44,13 +44,18 @@ type Reading struct {
 }
 
 // ParseSensors parses a CSV file of Melbourne's On-street Parking Bay Sensors. It needs the columns bay_id and status.
-// An error names the line.
+// It refuses a column of times, because every reading counts from the time of its block. An error names the line.
 func ParseSensors(data []byte) (readings []Reading, _ error) {
 	rows, err := scenarios.ReadTable(data, "bay_id", "status")
 	if err != nil {
 		return nil, err
 	}
 	for _, row := range rows {
+		for title := range row.Fields {
+			if strings.Contains(title, "time") || strings.Contains(title, "date") {
+				return nil, scenarios.Row{Line: 1}.Errorf("readings count from now, so the column %.70q cannot be used; remove it", title)
+			}
+		}
 		r := Reading{row.Line, row.Fields["bay_id"], row.Fields["status"]}
 		if len(r.Bay) > 64 || strings.Trim(r.Bay, "0123456789") != "" {
 			return nil, row.Errorf("the bay_id %.70q is not a number", r.Bay)

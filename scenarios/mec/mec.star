@@ -4,7 +4,7 @@ The operator appoints an "administrator" and an "issuer". An account is the hexa
 merchant's key. The operator's own account is "manager".
 """
 
-load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS", "balance", "div_round", "escrow_points", "inside", "issue_points", "overlaps", "redeem_points", "release_points", "require_role", "role", "shares")
+load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS", "balance", "contains", "div_round", "escrow_points", "inside", "issue_points", "overlaps", "redeem_points", "release_points", "require_role", "role", "shares")
 
 PARAMETERS = parameters(operator = str, cap = int)
 
@@ -18,9 +18,12 @@ WRONG_SENSOR = 7
 NOT_HOLDER = 8
 WRONG_TIME = 9
 CLOSED = 10
+SILENT_SENSOR = 11
 
 GRACE = 15 * MINUTE
 MANAGER_SHARE = 1000  # basis points
+CANCELLATION = 2500  # basis points of the fee
+STRANGER = -1  # the occupant of a bay if the car arrived during no booking
 MAX_OPEN = 50  # offers or bookings of one bay, so that its record stays small enough to rewrite
 
 def record(kind, id):
@@ -55,23 +58,28 @@ def note(account, what, about, points):
 def admit(kind, id, operator = "", owner = None, sensor = None):
     """Admits a "person" or "merchant" account, or a "bay" with its owner's account and its sensor's key id.
 
-    An account names the operator that appointed its key to the role of that name. Admitting a bay again replaces its sensor.
+    An account names the operator that appointed its key to the role of that name. Admitting a bay again replaces its
+    sensor. That can also replace its owner, if no booking is open.
     """
     require_administrator()
     if kind != "bay":
         require(kind in ["person", "merchant"], INVALID, "the kind is person, merchant or bay")
+        require(owner == None and sensor == None, INVALID, "only a bay has an owner and a sensor")
         require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID, "an account is a key id in lower-case hexadecimal")
         require(not state.get("account/" + id), INVALID, "the account exists")
         check_appointed(id, kind, operator)
         state.put("account/" + id, {"id": id, "kind": kind, "operator": operator})
         return
     require(id and "/" not in id and len(id) <= 64 and owner and sensor, INVALID, "a bay needs a short id without a slash, an owner and a sensor")
+    require(not operator, INVALID, "only an account has an operator")
     require(record("account", owner)["kind"] == "person", INVALID, "the owner must be a person")
     device = pki.device(sensor)
     require(device and device.good, INVALID, "the sensor is not a device in good standing")
-    b = state.get("bay/" + id, {"id": id, "owner": owner, "present": False, "open": []})
-    require(b["owner"] == owner, INVALID, "the bay has another owner")
-    state.put("bay/" + id, dict(b, sensor = device.id.hex()))
+    b = state.get("bay/" + id, {"id": id, "owner": owner, "occupant": None, "sensed": 0, "open": []})
+    if b["owner"] != owner:
+        require(not b["open"], INVALID, "the bay has another owner, and open bookings")
+        state.delete("offers/" + id)
+    state.put("bay/" + id, dict(b, owner = owner, sensor = device.id.hex()))
 
 def issue(account, points):
     """Issues points, such as those that were paid for. The cap covers all points, including earned ones."""
@@ -121,7 +129,8 @@ def use(device, cores, start, end):
     note(d["person"], "use", device, points)
     return points
 
-# Parking. A bay's record lists its open bookings, with what its sensor showed at their start and after their grace.
+# Parking. A bay's record lists its open bookings, with its occupant at their start and after their grace. The occupant
+# is None, STRANGER, or the start of the booking during which the car arrived.
 
 def offer(bay, start, end, price, deposit):
     """Offers a bay for a window, at a price per hour and with a deposit."""
@@ -132,6 +141,13 @@ def offer(bay, start, end, price, deposit):
     require(not any([overlaps(o["window"], [start, end]) for o in offers]), OVERLAP, "the window overlaps another offer")
     require(len(offers) < MAX_OPEN, INVALID, "the bay has too many offers")
     state.put("offers/" + bay, offers + [{"window": [start, end], "price": price, "deposit": deposit}])
+
+def withdraw(bay, start):
+    """Withdraws the offer whose window has this start. Its bookings remain."""
+    require_signed(record("bay", bay)["owner"])
+    offers = state.get("offers/" + bay, [])
+    require(start in [o["window"][0] for o in offers], NOT_OFFERED, "no offer has this start")
+    state.put("offers/" + bay, [o for o in offers if o["window"][0] != start] or None)
 
 def offer_for(offers, window):
     found = [o for o in offers if inside(window, o["window"])]
@@ -157,25 +173,38 @@ def book(person, bay, start, end):
     require_signed(person)
     b, window = record("bay", bay), [start, end]
     require(now() < start, WRONG_TIME, "the booking must start in the future")
+    require(end - start >= GRACE, WRONG_TIME, "a booking lasts at least 15 minutes")
     o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED, "no offer covers the window")
     require(is_free(b, window), OVERLAP, "the bay is booked")
     require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has too many open bookings")
-    for slot in b["open"]:
-        slot["followed"] = slot["followed"] or follows(slot["window"], window)
-    b["open"].append({"window": window, "followed": any([follows(window, slot["window"]) for slot in b["open"]])})
+    b["open"].append({"window": window, "next": 0, "vacated": False})
     state.put("bay/" + bay, b)
     id = "%s/%d" % (bay, start)
     hold(person, {"id": id, "bay": bay, "window": window, "fee": div_round(o["price"] * (end - start), HOUR), "deposit": o["deposit"], "outcome": None})
     return id
 
+def open_booking(id):
+    k = record("booking", id)
+    require(not k["outcome"], CLOSED, "the booking is closed")
+    return k
+
 def transfer(booking, to):
     """Passes a booking on before it starts. Both persons sign, and the new holder's points replace the old one's."""
-    k = record("booking", booking)
+    k = open_booking(booking)
     require_signed(k["holder"], code = NOT_HOLDER)
     require_signed(to)
     require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
     pay(k, k["holder"], "transferred", k["fee"] + k["deposit"])
     hold(to, k)
+
+def cancel(booking):
+    """Cancels a booking before it starts, and returns the charge: a quarter of the fee, rounded up. The holder signs."""
+    k = open_booking(booking)
+    require_signed(k["holder"], code = NOT_HOLDER)
+    require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
+    charge = (k["fee"] * CANCELLATION + 9999) // 10000
+    settle(k, record("bay", k["bay"]), "cancelled", charge)
+    return charge
 
 def sense(bay, status):
     """Records that a bay is "Present" or "Unoccupied" from now on."""
@@ -184,37 +213,53 @@ def sense(bay, status):
     require(status in ["Present", "Unoccupied"], INVALID, "the status is Present or Unoccupied")
     for slot in b["open"]:
         if slot["window"][0] < now():
-            slot.setdefault("at_start", b["present"])
+            slot.setdefault("at_start", b["occupant"])
         if slot["window"][1] + GRACE < now():
-            slot.setdefault("after_grace", b["present"])
-    b["present"] = status == "Present"
-    state.put("bay/" + bay, b)
+            slot.setdefault("after_grace", b["occupant"])
+        elif slot["window"][0] < now() and status == "Unoccupied":
+            slot["vacated"] = True
+    current = [slot["window"][0] for slot in b["open"] if contains(slot["window"], now())]
+    occupant = b["occupant"] or (current[0] if current else STRANGER)
+    state.put("bay/" + bay, dict(b, sensed = now(), occupant = occupant if status == "Present" else None))
 
-def close(booking):
-    """Settles a booking from 15 minutes after its end, and returns "refund", "stay" or "overstay". Anyone may call it.
-
-    If the bay was occupied at the start, the holder gets everything back. Otherwise the holder pays the fee, and also the
-    deposit if the bay was occupied 15 minutes after the end and no later booking had begun.
-    """
-    k = record("booking", booking)
-    require(not k["outcome"], CLOSED, "the booking is closed")
-    require(now() >= k["window"][1] + GRACE, WRONG_TIME, "a booking closes 15 minutes after its end")
-    b = record("bay", k["bay"])
-    slot = b["open"].pop([s["window"] for s in b["open"]].index(k["window"]))
-    if slot.get("at_start", b["present"]):
-        outcome, charge = "refund", 0
-    elif slot.get("after_grace", b["present"]) and not slot["followed"]:
-        outcome, charge = "overstay", k["fee"] + k["deposit"]
-    else:
-        outcome, charge = "stay", k["fee"]
+def settle(k, b, outcome, charge):
+    """Pays out a booking's escrow, and frees its place in the record of its bay b."""
     owner, manager = shares(charge, [MANAGER_SHARE])
     pay(k, k["holder"], "returned", k["fee"] + k["deposit"] - charge)
     pay(k, b["owner"], outcome, owner)
     pay(k, "manager", outcome, manager)
-    state.put("bay/" + k["bay"], b)
-    state.put("booking/" + booking, dict(k, outcome = outcome))
-    emit("closed", booking = booking, outcome = outcome)
+    state.put("bay/" + k["bay"], dict(b, open = [slot for slot in b["open"] if slot["window"] != k["window"]]))
+    state.put("booking/" + k["id"], dict(k, outcome = outcome))
+    emit("closed", booking = k["id"], outcome = outcome)
     return outcome
+
+def close(booking):
+    """Settles a booking from 15 minutes after its end, and returns "refund", "stay" or "overstay". Anyone may call it.
+
+    If another car was in the bay at the start, the holder gets everything back. Otherwise the holder pays the fee. They
+    also lose the deposit if the bay was occupied 15 minutes after the end, unless they booked that time too, or the
+    readings show that the car may be another driver's.
+    """
+    k = open_booking(booking)
+    window, b = k["window"], record("bay", k["bay"])
+    require(now() >= window[1] + GRACE, WRONG_TIME, "a booking closes 15 minutes after its end")
+    slot = [s for s in b["open"] if s["window"] == window][0]
+    later = max([slot["next"]] + [s["window"][0] for s in b["open"] if follows(window, s["window"])])
+    for earlier in b["open"]:
+        if follows(earlier["window"], window):
+            earlier["next"] = max(earlier["next"], window[0])
+    own = lambda start: state.get("booking/%s/%d" % (k["bay"], start), {}).get("holder") == k["holder"]
+    at_start, after_grace = slot.get("at_start", b["occupant"]), slot.get("after_grace", b["occupant"])
+    if at_start and not own(at_start):
+        return settle(k, b, "refund", 0)
+    if not after_grace or own(later) or ((later or slot["vacated"]) and not own(after_grace)):
+        return settle(k, b, "stay", k["fee"])
+    if b["sensed"] >= window[1]:
+        return settle(k, b, "overstay", k["fee"] + k["deposit"])
+
+    # The sensor may have failed during the stay, which must not cost the holder the deposit.
+    require(now() >= window[1] + DAY, SILENT_SENSOR, "the booking closes after the sensor's next reading, or a day after its end")
+    return settle(k, b, "stay", k["fee"])
 
 def records(kind):
     """Lists every "account", "device", "bay" or "booking"."""
@@ -241,8 +286,10 @@ command(redeem, person = str, merchant = str, points = int)
 command(enrol, person = str, cores = int)
 command(use, device = str, cores = int, start = int, end = int)
 command(offer, bay = str, start = int, end = int, price = int, deposit = int)
+command(withdraw, bay = str, start = int)
 command(book, person = str, bay = str, start = int, end = int)
 command(transfer, booking = str, to = str)
+command(cancel, booking = str)
 command(sense, bay = str, status = str)
 command(close, booking = str)
 query(record, kind = str, id = str)
@@ -253,7 +300,7 @@ paged_query(statement, account = str)
 # Tests
 
 def prepare(t):
-    """Offers bay 1 for a day. Returns the administrator, the sensor, and three persons with 1,000 points each."""
+    """Offers bay 1 for five days. Returns the administrator, the sensor, and three persons with 1,000 points each."""
     t.deploy(operator = "op", cap = 3200)
     t.organisation("op", "operator")
     admin, sensor = t.service_key("op", role = "administrator"), t.device("op")
@@ -263,7 +310,7 @@ def prepare(t):
         t.call("admit", admin, kind = "person", id = p.key.hex(), operator = "op")
         t.call("issue", admin, account = p.key.hex(), points = 1000)
     t.call("admit", admin, kind = "bay", id = "1", owner = persons[0].key.hex(), sensor = sensor.key)
-    t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + DAY, price = 105, deposit = 500)
+    t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + 5 * DAY, price = 105, deposit = 500)
     return [admin, sensor] + persons
 
 def hours(t, person, first, last):
@@ -276,7 +323,7 @@ def test_booking(t):
     admin, sensor, owner, ann, bob = prepare(t)
     t.refused(TOO_FEW_POINTS, "book", ann, hours(t, ann, 1, 6))
     t.refused(NOT_SIGNED, "book", bob, hours(t, ann, 1, 2))
-    t.refused(NOT_OFFERED, "book", ann, hours(t, ann, 23, 25))
+    t.refused(NOT_OFFERED, "book", ann, hours(t, ann, 119, 121))
     id = t.call("book", ann, hours(t, ann, 1, 3))
     t.refused(OVERLAP, "book", bob, hours(t, bob, 2, 4))
     t.equal([len(t.query("free", start = t.now() + h * HOUR, end = t.now() + 4 * HOUR)) for h in [2, 3]], [0, 1])
@@ -300,13 +347,43 @@ def test_only_a_persons_own_operator_vouches_for_them(t):
     t.appoint(ann, t.organisation("rival", "operator"), "person")
     t.refused(NOT_SIGNED, "book", ann, hours(t, ann, 1, 2))
 
-def test_the_next_driver_is_no_overstay(t):
+def test_whose_car_it_is(t):
     admin, sensor, _, ann, bob = prepare(t)
-    second, first = t.call("book", bob, hours(t, bob, 2, 3)), t.call("book", ann, hours(t, ann, 1, 2))
-    t.advance(2 * HOUR + MINUTE)
-    t.call("sense", sensor, bay = "1", status = "Present")
-    t.advance(2 * HOUR)
-    t.equal([t.call("close", admin, booking = id) for id in [second, first]], ["overstay", "stay"])
+
+    # Ann books the second hour. A driver books from the hour `first`. A car arrives, and the sensor may report again.
+    for driver, first, arrival, alive, want in [
+        (bob, 2, 121, False, ["stay", "stay"]),
+        (ann, 2, 61, False, ["stay", "stay"]),
+        (bob, 2, 61, True, ["refund", "overstay"]),
+        (bob, 3, 121, True, ["refund", "stay"]),
+    ]:
+        t.put("points/balance/" + ann.key.hex(), 1500)
+        start, ids = t.now(), [t.call("book", driver, hours(t, driver, first, first + 1)), t.call("book", ann, hours(t, ann, 1, 2))]
+        t.call("sense", sensor, bay = "1", status = "Unoccupied")
+        t.advance(arrival * MINUTE)
+        t.call("sense", sensor, bay = "1", status = "Unoccupied")
+        t.call("sense", sensor, bay = "1", status = "Present")
+        t.set_time(start + 5 * HOUR)
+        if alive:
+            t.call("sense", sensor, bay = "1", status = "Present")
+        else:
+            t.refused(SILENT_SENSOR, "close", admin, booking = ids[0])
+        t.advance(DAY)
+        t.equal([t.call("close", admin, booking = id) for id in ids], want)
+
+def test_cancelling_is_not_free(t):
+    admin, sensor, owner, ann, bob = prepare(t)
+    id, handover = t.call("book", ann, hours(t, ann, 1, 3)), {"kind": "bay", "id": "1", "owner": bob.key.hex(), "sensor": sensor.key}
+    t.refused(WRONG_TIME, "book", bob, hours(t, bob, 4, 5), end = t.now() + 4 * HOUR + 1)
+    t.refused(INVALID, "admit", admin, handover)
+    t.refused(NOT_HOLDER, "cancel", owner, booking = id)
+    t.equal(t.call("cancel", ann, booking = id), 53)
+    t.refused(CLOSED, "transfer", ann, bob, booking = id, to = bob.key.hex())
+    t.equal(points_of(t, [owner.key.hex(), ann.key.hex(), "manager"]), [1048, 947, 5])
+    t.refused(NOT_SIGNED, "withdraw", ann, bay = "1", start = t.now())
+    t.call("withdraw", owner, bay = "1", start = t.now())
+    t.refused(NOT_OFFERED, "book", bob, hours(t, bob, 1, 3))
+    t.call("admit", admin, handover)
 
 def test_computing(t):
     admin, _, _, ann, _ = prepare(t)

@@ -31,9 +31,9 @@ func TestReplayNeedsEveryKey(t *testing.T) {
 			}
 			return town.sensors[bay], nil
 		})
-		var bay struct{ Present bool }
+		var bay struct{ Sensed int64 }
 		s.Query(name, "record", scenarios.Args{"kind": "bay", "id": "1"}, &bay)
-		if err == nil || !strings.HasPrefix(err.Error(), "line 3") || bay.Present {
+		if err == nil || !strings.HasPrefix(err.Error(), "line 3") || bay.Sensed != 0 {
 			t.Errorf("got the error %v, and bay 1 is %+v", err, bay)
 		}
 	})
@@ -41,6 +41,7 @@ func TestReplayNeedsEveryKey(t *testing.T) {
 
 func FuzzParseSensors(f *testing.F) {
 	for file, want := range map[string]string{
+		"bay_id,status,LastUpdated\n1,Present,1\n": `the column "lastupdated"`,
 		"bay_id\n1\n":                          `line 1: the column "status"`,
 		"bay_id,status\n1,Present\n2,Parked\n": "line 3: the status",
 		"bay_id,status\n1/../1,Present\n":      "line 2: the bay_id",
