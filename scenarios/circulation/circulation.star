@@ -4,8 +4,8 @@ The data stays off the ledger. Each organisation has an account of points. Peopl
 the contract "consent", with its commands grant and withdraw_grant.
 """
 
-load("lib.star", "MISSING_ROLE", "acting_for", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points", "require_role",
-     "role", "shares", "signers_with")
+load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points",
+     "require_role", "role", "shares", "signers_with")
 
 # issuer is the organisation that issues points, and cap is the most that it can ever issue.
 PARAMETERS = parameters(issuer = str, cap = int)
@@ -22,6 +22,11 @@ SELF_APPROVAL = 9
 WRONG_STATE = 10
 ALTERED = 11
 BAD_RECIPIENT = 12
+WRONG_TIME = 13
+WITHDRAWN = 14
+
+REVIEW = 7 * DAY  # from the first release, for the buyer to confirm or dispute
+ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it
 
 def check_id(id):
     valid = len(id) <= 40 and id.replace("-", "").replace("_", "").isalnum()
@@ -60,11 +65,17 @@ def grade(id, price, personal):
     regulator = acting_for("regulator", kind = "regulator")
     check_id(id)
     require(contains([0, 1 << 30], price), BAD_ARGUMENT, "the price is out of range")
+    require(not (personal and price), BAD_ARGUMENT, "personal data is not sold, so its price must be 0")
     old = state.get("grade/" + id)
     require(not old or (old["regulator"] == regulator and old["personal"] == personal), ID_TAKEN, "only the grade's price can change")
     state.put("grade/" + id, {"id": id, "regulator": regulator, "price": price, "personal": personal})
 
 command(grade, id = str, price = int, personal = bool)
+
+def may_publish(owner, digest):
+    """Reports whether a digest is free. An owner that withdraws a dataset keeps the digest, and a regulator takes it away."""
+    old = state.get("dataset/" + state.get("digest/" + digest.hex(), ""))
+    return not old or old["withdrawn_by"] == ("owner" if old["owner"] == owner else "regulator")
 
 def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = "", source = ""):
     """Publishes a dataset, and returns its price. The owner's data administrator and its gateway device sign.
@@ -78,8 +89,10 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
     key = new_key("dataset", id)
     graded = find("grade", grade)
     check_text("title", title)
-    if graded["personal"] or scope:
+    if graded["personal"]:
         check_text("scope", scope)
+        require(not payees, BAD_ARGUMENT, "personal data is not sold, so it has no payees")
+    require(graded["personal"] or not scope, BAD_ARGUMENT, "only personal data has a scope")
     require(contains([1, 1 << 40], rows) and len(digest) == 32, BAD_ARGUMENT, "a dataset needs rows and a digest of 32 bytes")
     require(len(payees) <= 8, BAD_ARGUMENT, "a dataset has at most 8 payees")
     shares(0, [payee["share"] for payee in payees])  # refuses shares that add up to more than the whole
@@ -89,19 +102,38 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
     require(not parent or find("dataset", parent)["owner"] == owner, BAD_ARGUMENT, "the parent has another owner")
     if source:
         find("dataset", source)
-    require(not state.get("digest/" + digest.hex()), DUPLICATE_DIGEST, "a dataset with this digest is already published")
+    require(may_publish(owner, digest), DUPLICATE_DIGEST, "a dataset with this digest is already published")
     price = div_round(graded["price"] * rows, 1000)
     state.put("digest/" + digest.hex(), id)
     state.put(key, {"id": id, "owner": owner, "title": title, "grade": grade, "personal": graded["personal"], "scope": scope, "rows": rows,
-                    "digest": digest, "price": price, "payees": payees, "parent": parent, "source": source})
+                    "digest": digest, "price": price, "payees": payees, "parent": parent, "source": source,
+                    "regulator": graded["regulator"], "withdrawn_by": None})
     emit("published", dataset = id)
     return price
 
 command(publish, id = str, title = str, grade = str, rows = int, digest = bytes, scope = str,
         payees = [{"organisation": str, "share": int}], parent = str, source = str)
 
-def non_personal(dataset):
+def withdraw(dataset):
+    """Stops all sales and releases of a dataset. The owner's data administrator or the grade's regulator signs."""
     record = find("dataset", dataset)
+    if signers_with("regulator", by = record["regulator"], kind = "regulator"):
+        record["withdrawn_by"] = "regulator"
+    else:
+        require_role("administrator", by = offered(dataset)["owner"])
+        record["withdrawn_by"] = "owner"
+    state.put("dataset/" + dataset, record)
+    emit("withdrawn", dataset = dataset)
+
+command(withdraw, dataset = str)
+
+def offered(dataset):
+    record = find("dataset", dataset)
+    require(not record["withdrawn_by"], WITHDRAWN, "the dataset is withdrawn")
+    return record
+
+def non_personal(dataset):
+    record = offered(dataset)
     require(not record["personal"], NEEDS_CONSENT, "personal data is released only under a consent")
     return record
 
@@ -111,37 +143,69 @@ def buy(id, dataset):
     key = new_key("purchase", id)
     price = non_personal(dataset)["price"]
     escrow_points(buyer, id, price)
-    state.put(key, {"id": id, "dataset": dataset, "buyer": buyer, "price": price, "state": "escrowed", "provided": False})
+    state.put(key, {"id": id, "dataset": dataset, "buyer": buyer, "price": price, "state": "escrowed", "deadline": None})
     return price
 
 command(buy, id = str, dataset = str)
 
-def close_purchase(purchase, outcome):
-    record = find("purchase", purchase)
-    require_role("buyer", by = record["buyer"])
-    require(record["state"] == "escrowed", WRONG_STATE, "the purchase is " + record["state"])
-    record["state"] = outcome
-    state.put("purchase/" + purchase, record)
+def purchase_in(id, *states):
+    record = find("purchase", id)
+    require(record["state"] in states, WRONG_STATE, "the purchase is " + record["state"])
     return record
 
-def confirm(purchase):
-    """Pays a purchase out to the owner and the payees, and returns their parts in that order. The buyer signs."""
-    record = close_purchase(purchase, "paid")
+def pay_out(record, refund):
+    """Returns some points of a purchase to the buyer. It pays the rest to the owner and the payees, and returns their parts."""
     dataset = find("dataset", record["dataset"])
-    parts = shares(record["price"], [payee["share"] for payee in dataset["payees"]])
-    for account, part in zip([dataset["owner"]] + [payee["organisation"] for payee in dataset["payees"]], parts):
-        release_points(purchase, account, part)
+    parts = shares(record["price"] - refund, [payee["share"] for payee in dataset["payees"]])
+    accounts = [record["buyer"], dataset["owner"]] + [payee["organisation"] for payee in dataset["payees"]]
+    for account, part in zip(accounts, [refund] + parts):
+        release_points(record["id"], account, part)
+    refunded = record["state"] == "escrowed" or (refund and refund == record["price"])
+    state.put("purchase/" + record["id"], dict(record, state = "refunded" if refunded else "paid", refund = refund, deadline = None))
     return parts
+
+def confirm(purchase):
+    """Pays for data that was provided, and returns the parts of the owner and the payees. The buyer signs."""
+    record = purchase_in(purchase, "provided", "disputed")
+    require_role("buyer", by = record["buyer"])
+    return pay_out(record, 0)
 
 command(confirm, purchase = str)
 
 def refund(purchase):
     """Cancels a purchase whose data was not provided. The buyer signs."""
-    record = close_purchase(purchase, "refunded")
-    require(not record["provided"], WRONG_STATE, "the data was provided")
-    release_points(purchase, record["buyer"], record["price"])
+    record = purchase_in(purchase, "escrowed")
+    require_role("buyer", by = record["buyer"])
+    pay_out(record, record["price"])
 
 command(refund, purchase = str)
+
+def dispute(purchase):
+    """States that the data did not arrive as published. The buyer signs, within 7 days of the first release."""
+    record = purchase_in(purchase, "provided")
+    require_role("buyer", by = record["buyer"])
+    require(now() < record["deadline"], WRONG_TIME, "the time for a dispute is over")
+    state.put("purchase/" + purchase, dict(record, state = "disputed", deadline = now() + ARBITRATION))
+    emit("disputed", purchase = purchase)
+
+command(dispute, purchase = str)
+
+def resolve(purchase, refund):
+    """Ends a dispute by returning so many points to the buyer, and paying out the rest. The grade's regulator signs."""
+    record = purchase_in(purchase, "disputed")
+    require_role("regulator", by = find("dataset", record["dataset"])["regulator"], kind = "regulator")
+    require(0 <= refund and refund <= record["price"], BAD_ARGUMENT, "the refund must be between 0 and the price")
+    return pay_out(record, refund)
+
+command(resolve, purchase = str, refund = int)
+
+def collect(purchase):
+    """Pays out a purchase whose deadline has passed. The buyer gets half back if a dispute is unresolved. Anyone may call it."""
+    record = purchase_in(purchase, "provided", "disputed")
+    require(now() >= record["deadline"], WRONG_TIME, "the purchase can be collected from the time %d" % record["deadline"])
+    return pay_out(record, record["price"] // 2 if record["state"] == "disputed" else 0)
+
+command(collect, purchase = str)
 
 def identity(signer):
     return signer.device.id if signer.device else signer.key
@@ -165,7 +229,7 @@ command(request, id = str, dataset = str, recipient = str, purpose = str)
 def approve(request):
     """Approves a request. The department's head signs first, then security. Nobody signs a request twice."""
     record = find("request", request)
-    require(record["state"] != "approved", WRONG_STATE, "the request is approved")
+    require(record["state"] in ("requested", "endorsed"), WRONG_STATE, "the request is " + record["state"])
     if record["state"] == "requested":
         name, scope, record["state"] = "head", record["department"], "endorsed"
     else:
@@ -177,6 +241,16 @@ def approve(request):
     state.put("request/" + request, record)
 
 command(approve, request = str)
+
+def cancel(request):
+    """Ends a request in any state, also after its approval. The requester, the department's head or security signs."""
+    record = find("request", request)
+    requester = record["signed"][0] in [identity(s) for s in signers_with("staff", record["owner"])]
+    approver = signers_with("head", record["owner"], record["department"]) or signers_with("security", record["owner"])
+    require(requester or approver, MISSING_ROLE, "only the requester or an approver can cancel a request")
+    state.put("request/" + request, dict(record, state = "cancelled"))
+
+command(cancel, request = str)
 
 def live(grant):
     return grant != None and not grant["withdrawn"] and contains([grant["start"], grant["end"]], now())
@@ -208,6 +282,7 @@ def check_basis(dataset, recipient, purpose, basis, reference, subject):
     if dataset["personal"]:
         require(basis == "consent", NEEDS_CONSENT, "personal data is released only under a consent")
         return check_consent(reference, dataset, recipient, purpose, subject)
+    require(not subject, BAD_ARGUMENT, "only personal data has a subject")
     if basis == "purchase":
         return check_purchase(reference, dataset, recipient)
     require(basis == "request", BAD_ARGUMENT, "non-personal data is released under a purchase or a request")
@@ -223,14 +298,13 @@ def provide(dataset, digest, recipient, purpose, basis, reference, subject = b""
     digest is computed anew from the file. basis is "consent", "purchase" or "request", and reference is its id. For
     personal data, subject is the key id of the person's pseudonym. certificate is that of the recipient's device.
     """
-    record = find("dataset", dataset)
+    record = offered(dataset)
     require_gateway(record["owner"])
     require(not certificate or user_of(certificate) == recipient, BAD_RECIPIENT, "another organisation uses the device")
     purchase = check_basis(record, recipient, purpose, basis, reference, subject)
     require(digest == record["digest"], ALTERED, "the file differs from the one that was published")
-    if purchase and not purchase["provided"]:
-        purchase["provided"] = True
-        state.put("purchase/" + reference, purchase)
+    if purchase and purchase["state"] == "escrowed":
+        state.put("purchase/" + reference, dict(purchase, state = "provided", deadline = now() + REVIEW))
     number = state.get("count/" + dataset, 0) + 1
     provision = {"dataset": dataset, "number": number, "time": now(), "recipient": recipient, "purpose": purpose, "basis": basis,
                  "reference": reference}
@@ -246,7 +320,7 @@ command(provide, dataset = str, digest = bytes, recipient = str, purpose = str, 
 def may_fetch(dataset, certificate, purpose, basis, reference, subject = b""):
     """Returns the organisation that uses a device, or refuses as provide would. A gateway asks before it reads the file."""
     recipient = user_of(certificate)
-    check_basis(find("dataset", dataset), recipient, purpose, basis, reference, subject)
+    check_basis(offered(dataset), recipient, purpose, basis, reference, subject)
     return recipient
 
 query(may_fetch, dataset = str, certificate = bytes, purpose = str, basis = str, reference = str, subject = bytes)
@@ -281,8 +355,8 @@ def describe(dataset):
 query(describe, dataset = str)
 
 def catalogue(owner):
-    """Lists an organisation's datasets."""
-    return state.page("dataset/", lambda key, record: record if record["owner"] == owner else None)
+    """Lists an organisation's datasets, without those that are withdrawn."""
+    return state.page("dataset/", lambda key, record: record if record["owner"] == owner and not record["withdrawn_by"] else None)
 
 paged_query(catalogue, owner = str)
 
@@ -348,6 +422,39 @@ def test_a_purchase_is_refunded_only_until_it_is_provided(t):
     t.refused(WRONG_STATE, "confirm", buyer, purchase = "1")
     t.equal([t.query("points", organisation = name) for name in ("one", "two")], [400, 600])
 
+def test_no_silent_party_keeps_the_price_in_escrow(t):
+    _, gateway = holder(t)
+    buyer, regulator = t.service_key("two", "buyer"), t.service_key("agency", "regulator")
+    for id, disputed, wait, paid in [("1", False, REVIEW, 400), ("2", True, ARBITRATION, 200), ("3", True, 0, 0)]:
+        t.call("buy", buyer, id = id, dataset = "air")
+        t.refused(WRONG_STATE, "confirm", buyer, purchase = id)
+        t.call("provide", gateway, release("air", "purchase"), reference = id)
+        if disputed:
+            t.refused(MISSING_ROLE, "dispute", gateway, purchase = id)
+            t.call("dispute", buyer, purchase = id)
+        t.refused(WRONG_TIME, "collect", gateway, purchase = id)
+        t.advance(wait)
+        t.refused(WRONG_STATE if disputed else WRONG_TIME, "dispute", buyer, purchase = id)
+        t.refused(MISSING_ROLE if disputed else WRONG_STATE, "resolve", buyer, purchase = id, refund = 400)
+        t.equal(t.call("collect", gateway, purchase = id) if wait else t.call("resolve", regulator, purchase = id, refund = 400), [paid])
+    t.refused(WRONG_STATE, "provide", gateway, release("air", "purchase"), reference = "3")
+    t.equal([t.query("points", organisation = name) for name in ("one", "two")], [600, 400])
+
+def test_withdrawing_a_dataset(t):
+    administrator, gateway = holder(t)
+    other = [t.service_key("two", "administrator"), t.device("two", "gateway")]
+    t.refused(MISSING_ROLE, "withdraw", other[0], dataset = "air")
+    t.call("withdraw", administrator, dataset = "air")
+    t.refused(WITHDRAWN, "provide", gateway, release("air", "purchase"))
+    t.refused(DUPLICATE_DIGEST, "publish", other[0], other[1], sample("air"), id = "copy")
+    t.call("publish", administrator, gateway, sample("air"), id = "again")
+    t.call("withdraw", t.service_key("agency", "regulator"), dataset = "again")
+    t.refused(WITHDRAWN, "withdraw", administrator, dataset = "again")
+    t.refused(DUPLICATE_DIGEST, "publish", administrator, gateway, sample("air"), id = "copy")
+    t.refused(BAD_ARGUMENT, "publish", other[0], other[1], sample("air"), id = "copy", scope = "location")
+    t.call("publish", other[0], other[1], sample("air"), id = "copy")
+    t.equal([d["id"] for d in t.query("catalogue", owner = "one")], ["trips"])
+
 def test_a_consent_covers_only_its_terms(t):
     _, gateway = holder(t)
     grant = {"pseudonym": b"alice", "provider": "one", "recipients": ["two"], "scope": "location", "purpose": "study", "start": t.now(),
@@ -378,6 +485,10 @@ def test_a_request_needs_two_other_approvers(t):
     t.call("approve", security, request = "1")
     t.refused(WRONG_PURPOSE, "provide", gateway, dict(release("air", "request"), purpose = "ads"))
     t.call("provide", gateway, release("air", "request"))
+    t.refused(MISSING_ROLE, "cancel", t.bare_key("one", "staff", "sales"), request = "1")
+    t.call("cancel", security, request = "1")
+    t.refused(WRONG_STATE, "approve", t.bare_key("one", "security"), request = "1")
+    t.refused(WRONG_STATE, "provide", gateway, release("air", "request"))
 
 def test_a_rival_cannot_claim_a_dataset(t):
     administrator, gateway = holder(t)

@@ -78,6 +78,8 @@ func TestGateway(t *testing.T) {
 			{"another person's consent", m.reader, "GET", prefix + his, http.StatusForbidden},
 			{"wrong purpose", m.reader, "GET", "/datasets/trips?purpose=ads&basis=consent&reference=" + hers, http.StatusForbidden},
 			{"no reference", m.reader, "GET", prefix, http.StatusBadRequest},
+			{"a second purpose", m.reader, "GET", prefix + hers + "&purpose=ads", http.StatusBadRequest},
+			{"unknown parameter", m.reader, "GET", prefix + hers + "&recipient=op-one", http.StatusBadRequest},
 			{"unknown dataset", m.reader, "GET", "/datasets/calls?purpose=credit&basis=consent&reference=" + hers, http.StatusNotFound},
 			{"HEAD", m.reader, "HEAD", prefix + hers, http.StatusMethodNotAllowed},
 		} {
@@ -117,6 +119,23 @@ func TestRefusedPublicationChangesNothing(t *testing.T) {
 		e, err := readEntry(m.dir, d.Digest)
 		s.Check(err)
 		s.Equal("entries", []any{len(entries), filepath.Base(e.Path)}, []any{1, "air.csv"})
+	})
+}
+
+func TestWithdrawnDatasetIsPublishedAgainFromAnotherFile(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		m := openMarket(s)
+		defer m.close()
+		data := []byte("a\n1\n")
+		m.publish(Publication{ID: "old", Title: "Air", Grade: "open"}, data)
+		s.Call(recipient, Contract, "buy", scenarios.Args{"id": "P1", "dataset": "old"})
+		s.Call(owner, Contract, "withdraw", scenarios.Args{"dataset": "old"})
+		m.get("/datasets/old?purpose=study&basis=purchase&reference=P1", http.StatusForbidden)
+		s.Call(recipient, Contract, "refund", scenarios.Args{"purchase": "P1"})
+		m.write("old", nil)
+		m.publish(Publication{ID: "new", Title: "Air", Grade: "open"}, data)
+		s.Call(recipient, Contract, "buy", scenarios.Args{"id": "P2", "dataset": "new"})
+		s.Equal("download", m.get("/datasets/new?purpose=study&basis=purchase&reference=P2", http.StatusOK), data)
 	})
 }
 

@@ -113,8 +113,8 @@ func (g gateway) download(w http.ResponseWriter, r *http.Request) {
 	}
 	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
 	for _, name := range []string{"purpose", "basis", "reference"} {
-		if terms[name] = query.Get(name); query.Get(name) == "" {
-			writeError(w, http.StatusBadRequest, "invalid-request", "the parameter "+name+" is missing")
+		if terms[name] = query.Get(name); query.Get(name) == "" || len(query[name]) > 1 || len(query) > 3 {
+			writeError(w, http.StatusBadRequest, "invalid-request", "a download takes exactly one purpose, basis and reference, and no other parameter")
 			return
 		}
 	}

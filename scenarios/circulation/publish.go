@@ -130,6 +130,11 @@ func Publish(ctx context.Context, l scenarios.Ledger, store string, p Publicatio
 		}
 		return nil, err
 	}
+	if missing == nil { // The owner publishes a withdrawn dataset again, and its file may have moved.
+		if err := scenarios.WritePrivate(entryFile(store, d.Digest), e); err != nil {
+			return nil, err
+		}
+	}
 	return d, scenarios.Decode(results[0].Result, &d.Price)
 }
 
