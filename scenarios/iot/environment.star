@@ -39,12 +39,12 @@ def open_hour(group, hour):
     require(not state.get("closed/" + key), HOUR_CLOSED, "the hour is closed")
     return key
 
-def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, band = None):
+def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, band = None, plants = []):
     """Makes or changes a group of neighbouring stations. The regulator signs.
 
     A reading is flagged if it is under low_bp of the lower median of the others, provided that at least min_others
     reported and that their median is at least min_median. The band is the plausible emission per input of a plant, in
-    basis points, including both ends.
+    basis points, including both ends. Only the named plants report to the group, so that none can choose its band.
     """
     old = state.get("group/" + name, {})
     regulator = old.get("regulator") or acting_for("regulator", "regulator")
@@ -57,10 +57,12 @@ def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, ba
     require(min_others >= 1 and min_median >= 0, BAD_FORMAT, "min_others must be positive, and min_median not negative")
     require(0 <= low_bp and low_bp <= 10000, BAD_FORMAT, "low_bp: want 0 to 10000")
     require(not band or (0 <= band["low"] and band["low"] <= band["high"]), BAD_FORMAT, "band: want 0 <= low <= high")
+    require(bool(band) == bool(plants), BAD_FORMAT, "band and plants: want both or neither")
     state.put("group/" + name, {"regulator": regulator, "stations": stations})
-    state.put("thresholds/" + name, {"min_others": min_others, "min_median": min_median, "low_bp": low_bp, "band": band})
+    state.put("thresholds/" + name, {"min_others": min_others, "min_median": min_median, "low_bp": low_bp, "band": band, "plants": plants})
 
-command("group", set_group, name = str, stations = [str], min_others = int, min_median = int, low_bp = int, band = {"low": int, "high": int})
+command("group", set_group, name = str, stations = [str], min_others = int, min_median = int, low_bp = int, band = {"low": int, "high": int},
+        plants = [str])
 
 def reading(group, hour, value):
     """Records a station's value for the hour that starts at this time. The station signs, once for each hour."""
@@ -82,6 +84,7 @@ def close(group, hour):
     require(hour + HOUR <= now(), TOO_EARLY, "the hour has not ended")
     key, limits = open_hour(group, hour), state.get("thresholds/" + group)
     readings = [(station, state.get("reading/%s/%s" % (key, station))) for station in record["stations"]]
+    silent = [station for station, value in readings if value == None]
     readings = [(station, value) for station, value in readings if value != None]
     values, flagged = sorted([value for _, value in readings]), []
     for station, value in readings:
@@ -102,7 +105,7 @@ def close(group, hour):
                 "others": others,
                 "low_bp": limits["low_bp"],
             })
-    state.put("closed/" + key, {"readings": len(readings), "flags": len(flagged)})
+    state.put("closed/" + key, {"hour": hour, "readings": len(readings), "flags": len(flagged), "silent": silent})
     emit("closed", group = group, hour = hour, flags = len(flagged))
     return flagged
 
@@ -111,7 +114,9 @@ command(close, group = str, hour = int)
 def batch(group, id, input, emission):
     """Records a batch's input and emission, in the same unit, and returns whether it is flagged. The plant signs."""
     plant = device_scope("plant", find(group)["regulator"])
-    band = require(state.get("thresholds/" + group)["band"], UNKNOWN_GROUP, "the group has no band for plants")
+    limits = state.get("thresholds/" + group)
+    require(plant in limits["plants"], UNKNOWN_STATION, "the plant is not in the group")
+    band = limits["band"]
     require_name("the plant's name", plant)
     require(id and len(id) <= 32, BAD_FORMAT, "id: want 1 to 32 bytes")
     require(input > 0 and emission >= 0, BAD_FORMAT, "input must be positive, and emission not negative")
@@ -134,6 +139,12 @@ def flags(group):
 
 paged_query(flags, group = str)
 
+def hours(group):
+    """Lists a group's closed hours, each with the stations that did not report."""
+    return state.page("closed/%s/" % group)
+
+paged_query(hours, group = str)
+
 # Tests
 
 NAMES = ["a", "b", "c", "d", "e", "f"]
@@ -142,7 +153,7 @@ def monitor(t):
     """Returns the regulator and the stations of the group city."""
     t.organisation("agency", "regulator")
     regulator = t.service_key("agency", "regulator")
-    t.call("group", regulator, name = "city", stations = NAMES, band = {"low": 180, "high": 220})
+    t.call("group", regulator, name = "city", stations = NAMES, band = {"low": 180, "high": 220}, plants = ["mill"])
     return regulator, [t.appoint(t.device("op-one"), "agency", "station", name) for name in NAMES]
 
 def test_which_readings_are_flagged(t):
@@ -174,6 +185,7 @@ def test_one_reading_for_each_open_hour(t):
     t.refused(TOO_EARLY, "close", regulator, hour)
     t.advance(HOUR)
     t.call("close", regulator, hour)
+    t.equal(t.query("hours", group = "city")[0]["silent"], NAMES[1:])
     t.refused(HOUR_CLOSED, "close", regulator, hour)
     t.refused(HOUR_CLOSED, "reading", stations[1], hour, value = 90)
 
@@ -200,6 +212,7 @@ def test_the_largest_group_can_be_closed(t):
 def test_batches_outside_the_band_are_flagged(t):
     monitor(t)
     plant = t.device("agency", "plant", "mill")
+    t.refused(UNKNOWN_STATION, "batch", t.device("agency", "plant", "forge"), group = "city", id = "1", input = 5000, emission = 100)
     for emission, want in [(60, True), (90, False), (100, False), (110, False), (111, True)]:
         t.equal(t.call("batch", plant, group = "city", id = "%03d" % emission, input = 5000, emission = emission), want)
     t.equal([flag["bp"] for flag in t.query("flags", group = "city")], [120, 222])

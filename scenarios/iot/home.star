@@ -7,13 +7,15 @@ Roles, both appointed by the owner's operator:
   gateway  a device that watches a home; the scope is the home's name
 """
 
-load("lib.star", "BAD_FORMAT", "MISSING_ROLE", "signers_with")
+load("lib.star", "BAD_FORMAT", "DAY", "MISSING_ROLE", "signers_with")
 
 BAD_CERTIFICATE = 1
 NOT_THE_OWNER = 2
 UNKNOWN_DEVICE = 3
 QUARANTINED = 4
 NOT_QUARANTINED = 5
+
+MOVE_AFTER = 30 * DAY  # of quarantine, so that a silent owner cannot block a device that they have sold
 
 def member_key(device):
     # The id survives a rekey, so a new key does not end a quarantine.
@@ -37,17 +39,19 @@ def join(home, certificate, operator = ""):
     """Adds the device with this published certificate to a home. The owner and the device sign.
 
     The first person to use a home's name becomes its owner, and must name the operator that appointed their pseudonym.
-    A device joins again to renew its certificate or to move.
+    A device joins again to renew its certificate or to move. A quarantined device can do that only after 30 days.
     """
     require(len(home) <= 40 and home.replace("-", "").isalnum(), BAD_FORMAT, "home: want up to 40 letters, digits and hyphens")
     device = pki.certificate(certificate)
     require(device and device.good, BAD_CERTIFICATE, "the certificate is not published, or is revoked, suspended or expired")
     require(device.key in [s.key for s in signers()], MISSING_ROLE, "the device must sign")
-    require(not is_quarantined(device), QUARANTINED, "the device is quarantined")
+    held = state.get(member_key(device), {}).get("quarantine")
+    require(not held or now() >= held["time"] + MOVE_AFTER, QUARANTINED, "the device is quarantined")
 
     record = state.get("home/" + home)
     if record:
         require_owner(record)
+        require(operator in ("", record["operator"]), BAD_FORMAT, "operator: the home belongs to " + record["operator"])
     else:
         # A pseudonym is a bare key. A rival operator could give the role to the submitter's key or to the device.
         persons = [s for s in signers_with("person", by = operator, kind = "operator") if s.kind == "key"]
@@ -82,6 +86,15 @@ def restore(device):
     emit("restored", home = member["home"], device = device)
 
 command(restore, device = bytes)
+
+def remove(device):
+    """Removes the device with this key id from its home. The owner signs, and the device need not."""
+    key, member = find(device)
+    require_owner(state.get("home/" + member["home"]))
+    state.delete(key)
+    emit("removed", home = member["home"], device = device)
+
+command(remove, device = bytes)
 
 def allowed(home = None):
     """Lists the devices that are not quarantined and whose certificates are good, in one home or in all."""
@@ -123,6 +136,18 @@ def test_only_the_owner_ends_a_quarantine(t):
     t.call("restore", owner, device = camera.key)
     t.equal(allowed_keys(t), [camera.key])
     t.equal(t.query("allowed", home = "h-2"), [])
+
+def test_neither_owner_nor_device_can_trap_the_other(t):
+    owner, gateway, camera = furnish(t)
+    buyer = t.bare_key("op-one", "person")
+    t.refused(BAD_FORMAT, "join", owner, camera, home = "h-1", certificate = camera.certificate, operator = "op-two")
+    t.call("quarantine", gateway, device = camera.key, evidence = EVIDENCE)
+    t.advance(MOVE_AFTER)
+    t.equal(allowed_keys(t), [])
+    t.call("join", buyer, camera, home = "h-2", certificate = camera.certificate, operator = "op-one")
+    t.refused(NOT_THE_OWNER, "remove", owner, device = camera.key)
+    t.call("remove", buyer, device = camera.key)
+    t.equal(allowed_keys(t), [])
 
 def test_a_revoked_certificate_cannot_join_or_stay(t):
     owner, _, camera = furnish(t)

@@ -43,7 +43,7 @@ func monitor(s *scenarios.Stage, names []string, stations []*scenarios.Device) {
 		s.Appoint("regulator", "environment", "station", name, stations[i])
 	}
 	s.Call("regulator", "environment", "group", scenarios.Args{"name": "city", "stations": names,
-		"band": scenarios.Args{"low": 180, "high": 220}})
+		"band": scenarios.Args{"low": 180, "high": 220}, "plants": []string{"mill"}})
 }
 
 func reading(station crypto.Signer, hour time.Time, value int) scenarios.Call {
