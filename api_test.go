@@ -17,7 +17,8 @@ import (
 var update = flag.Bool("update", false, "rewrite the lists of linked modules")
 
 // supported lists the packages that ARCHITECTURE.md names as the supported Go API.
-var supported = []string{"./verify/...", "./reason", "./ledger", "./ledger/client", "./ledger/wire", "./ledger/follow", "./ledger/mirror"}
+var supported = []string{"./verify/...", "./reason", "./ledger", "./ledger/client", "./ledger/wire", "./ledger/follow", "./ledger/mirror",
+	"./ledger/sealedvalue"}
 
 // goLines runs the go command and returns the lines that it printed. env has further environment variables.
 func goLines(t *testing.T, env []string, args ...string) []string {

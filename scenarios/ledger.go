@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 )
 
 // Args are the arguments of a call or query, as contract.EncodeValue accepts them. A list is a []any or a []string.
@@ -33,6 +34,10 @@ type Ledger interface {
 	// Query runs a query, joins its pages, and stores the result in the value that result points to, like Decode. A
 	// refusal is a *reason.Error.
 	Query(ctx context.Context, contract, query string, arguments Args, result any) error
+	// Get is like Query, for the verified value of a contract's key. The error wraps ledger.ErrNotFound if there is none.
+	Get(ctx context.Context, contract, key string, result any) error
+	// SealedValues returns the same organisation's access to the contract for sealed values.
+	SealedValues() sealedvalue.Ledger
 }
 
 // Do submits one call and returns its result. A refusal is a *reason.Error.
@@ -142,4 +147,13 @@ func (r *Remote) Query(ctx context.Context, name, query string, arguments Args, 
 	return JoinPages(result, func(page contract.Page) (any, string, error) {
 		return r.Caller.Client.Query(ctx, name, query, arguments, page)
 	})
+}
+
+// Get implements Ledger.
+func (r *Remote) Get(ctx context.Context, name, key string, result any) error {
+	v, err := r.Caller.Client.Get(ctx, name, key)
+	if err != nil {
+		return err
+	}
+	return Decode(v.Value, result)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 )
 
 // A Scenario describes one application to the commands that offer it.
@@ -46,9 +47,10 @@ type CLI struct {
 // A Session is one run of an adapter's command.
 type Session struct {
 	Cmd    *cobra.Command
-	Client *client.Client // nil in an offline command
-	Ledger Ledger         // nil in an offline command; only a submitting command can call Submit
-	JSON   bool           // whether --json is set
+	Client *client.Client      // nil in an offline command
+	Ledger Ledger              // nil in an offline command; only a submitting command can call Submit
+	Sealer *sealedvalue.Client // nil unless the action is wrapped by Sealing
+	JSON   bool                // whether --json is set
 
 	policy *trustpolicy.Keeper // may be nil
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"time"
 
@@ -47,6 +48,8 @@ type Stage struct {
 	World World // a *Consortium, unless the story runs in memory
 	Ctx   context.Context
 	out   io.Writer
+
+	keyrings string // the temporary directory of the encryption keys, once there is one
 }
 
 // failure carries the error that ends a story up to Play.
@@ -63,7 +66,9 @@ func Play(ctx context.Context, w World, out io.Writer, story func(*Stage)) (err 
 			panic(r)
 		}
 	}()
-	story(&Stage{World: w, Ctx: ctx, out: out})
+	s := &Stage{World: w, Ctx: ctx, out: out}
+	defer func() { os.RemoveAll(s.keyrings) }()
+	story(s)
 	return nil
 }
 

@@ -11,7 +11,7 @@ const Role = "identity"
 // Standard returns the call rights and roles that suit the service key of an organisation. kinds is a set of bits such as
 // ledger.RoleOperator. An operator's key may also call the contract slicing, whose roles the admins give separately.
 func Standard(kinds uint64) (calls []ledger.CallRight, roles []ledger.InitialRole) {
-	names := []string{"endpoints"}
+	names := []string{"endpoints", "sealed-values"}
 	if kinds&(ledger.RoleOperator|ledger.RoleRegulator) != 0 {
 		names = append(names, "disclosure")
 	}

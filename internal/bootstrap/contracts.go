@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/slicing"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -42,6 +43,7 @@ func standardContracts() []standardContract {
 		{credential.Contract, credential.Source, nil},
 		{match.Contract, match.Source, nil},
 		{audittrail.Contract, audittrail.Source, nil},
+		{sealedvalue.Contract, sealedvalue.Source, nil},
 	}
 }
 

@@ -1,6 +1,7 @@
 """The library that every contract can load. docs/reference/contract-language.md describes it."""
 
 # The library's refusal codes. Contracts should keep their own codes below 240.
+NOT_SEALED = 249
 MISSING_ROLE = 250
 BAD_AMOUNT = 251
 TOO_FEW_POINTS = 252
@@ -44,6 +45,17 @@ def require_submitter(name):
     if not pki.roles(s.key, name, s.organisation):
         refuse(MISSING_ROLE, "the admins of %s have not given the submitting key the role %s" % (s.organisation, name))
     return s.organisation
+
+# Sealed values
+
+def require_sealed(commitment, sender, context, recipients):
+    """Returns the commitment, or refuses unless the sender has delivered that value in this context to all recipients."""
+    require(len(commitment) == 32, NOT_SEALED, "a commitment has 32 bytes")
+    value = state.read("sealed-values", "value/%s/%s" % (sender, commitment.hex()), {})
+    require("delivered" in value and value["context"] == context, NOT_SEALED, "%s has sealed no such value for %s" % (sender, context))
+    for name in recipients:
+        require(name in [r["organisation"] for r in value["recipients"]], NOT_SEALED, "the value is not sealed to " + name)
+    return commitment
 
 # Rounding
 

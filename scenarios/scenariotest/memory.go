@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
@@ -29,13 +30,16 @@ type Memory struct {
 	services map[string]crypto.Signer
 }
 
-// NewMemory returns a world without contracts.
+// NewMemory returns a world whose only contract is the one for sealed values.
 func NewMemory() *Memory {
 	m := &Memory{Host: contracttest.New(), services: map[string]crypto.Signer{}}
 	m.Host.Time = time.Now().Truncate(time.Second)
 	for org, kind := range map[string]string{"op-one": "operator", "op-two": "operator", "acme-cells": "vendor",
 		"bolt-sensors": "vendor", "regulator": "regulator"} {
 		m.Host.Organisation(org, kind)
+	}
+	if err := m.Deploy(context.Background(), sealedvalue.Contract, sealedvalue.Source, nil); err != nil {
+		panic(err) // The source is a constant.
 	}
 	return m
 }
@@ -60,8 +64,9 @@ func (m *Memory) Ledger(org string) (scenarios.Ledger, crypto.Signer, error) {
 		}
 		m.services[org] = key
 		m.Host.AddKey(id, contract.ServiceKey, org)
+		m.Host.Appoint(sealedvalue.Contract, id, contract.Role{Name: "identity", Organisation: org})
 	}
-	return access{m, m.services[org]}, m.services[org], nil
+	return access{m, org, m.services[org]}, m.services[org], nil
 }
 
 // Deploy implements scenarios.World.
@@ -141,6 +146,7 @@ func (m *Memory) SetTime(t time.Time) {
 // access is one organisation's scenarios.Ledger.
 type access struct {
 	*Memory
+	org     string
 	service crypto.Signer
 }
 
@@ -183,6 +189,23 @@ func (a access) Query(_ context.Context, name, query string, arguments scenarios
 		}
 		return out.Result, out.Next, nil
 	})
+}
+
+func (a access) Get(_ context.Context, name, key string, result any) error {
+	value, err := a.value(name, key)
+	if err != nil {
+		return err
+	}
+	return scenarios.Decode(value, result)
+}
+
+func (m *Memory) value(name, key string) (any, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if value := m.Host.Get(name, key); value != nil {
+		return value, nil
+	}
+	return nil, ledger.ErrNotFound
 }
 
 // verdict returns the code and the message that the real ledger would give for an error.

@@ -10,18 +10,20 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 )
 
-// Group returns the contract command.
+// Group returns the commands for contracts and sealed values.
 func Group() cli.Group {
-	cmd := &cobra.Command{
-		Use:     "contract",
-		Short:   "Write, test and use contracts",
-		Example: "  quorate contract new parking.star\n  quorate contract test parking.star",
-		Args:    cli.Args(cobra.NoArgs),
+	cmd := parent("contract", "Write, test and use contracts", "  quorate contract new parking.star\n  quorate contract test parking.star",
+		newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newRoles(), newList(), newShow(), newCall(),
+		newSign(), newQuery(), newGet(), newHistory(), newEvents())
+	return cli.Group{Title: "Build on the ledger:", Commands: []*cobra.Command{cmd, newSealedValue(), newEncryptionKey()}}
+}
+
+// parent returns a command that only has subcommands.
+func parent(name, short, example string, children ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Example: example, Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
-		},
-	}
-	cmd.AddCommand(newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newRoles(), newList(), newShow(), newCall(),
-		newSign(), newQuery(), newGet(), newHistory(), newEvents())
-	return cli.Group{Title: "Build on the ledger:", Commands: []*cobra.Command{cmd}}
+		}}
+	cmd.AddCommand(children...)
+	return cmd
 }
