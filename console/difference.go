@@ -104,7 +104,7 @@ func describeMembers(set *ledger.MemberSet) *wire.MemberSet {
 	out := &wire.MemberSet{Number: set.Number, Quorum: set.Quorum}
 	for _, m := range set.Members {
 		member := wire.Member{Name: m.Name}
-		for purpose := ledger.KeyLog; purpose <= ledger.KeyGovernance; purpose++ {
+		for purpose := ledger.KeyLog; purpose <= ledger.LastKey; purpose++ {
 			member.Keys = append(member.Keys, hexOf(ledger.Sum(m.Keys[purpose])))
 		}
 		out.Members = append(out.Members, member)
@@ -115,7 +115,7 @@ func describeMembers(set *ledger.MemberSet) *wire.MemberSet {
 func memberFields(set *wire.MemberSet) map[string]string {
 	fields := map[string]string{"number": fmt.Sprint(set.Number), "quorum": fmt.Sprint(set.Quorum)}
 	for _, m := range set.Members {
-		for i, purpose := range []string{"log", "cosigning", "block", "tls", "responder", "governance"} {
+		for i, purpose := range []string{"log", "cosigning", "block", "tls", "responder", "governance", "mldsa"} {
 			fields[m.Name+" "+purpose+" key"] = m.Keys[i]
 		}
 	}

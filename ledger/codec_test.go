@@ -492,6 +492,7 @@ func TestMemberSetForm(t *testing.T) {
 		for p := range 6 {
 			m.Keys[uint64(p+1)] = spki(6*n + p)
 		}
+		m.Keys[ledger.KeyMLDSA] = ledger.MLDSA44SPKI(bytes.Repeat([]byte{byte(n)}, 1312))
 		return m
 	}
 	base := func() *ledger.MemberSet {
@@ -532,8 +533,9 @@ func TestMemberSetForm(t *testing.T) {
 		"quorum of 2 of 4": func(m *ledger.MemberSet) { m.Quorum = 2 }, "quorum of 5 of 4": func(m *ledger.MemberSet) { m.Quorum = 5 },
 		"quorum that overflows": func(m *ledger.MemberSet) { m.Quorum = 1<<63 + 1 }, "numbers": func(m *ledger.MemberSet) { m.Members[1].Number = 1 },
 		"member 0": func(m *ledger.MemberSet) { m.Members[0].Number = 0 }, "names": func(m *ledger.MemberSet) { m.Members[1].Name = "a" },
-		"name": func(m *ledger.MemberSet) { m.Members[1].Name = "A" }, "five keys": func(m *ledger.MemberSet) { delete(m.Members[0].Keys, 6) },
-		"seven keys": func(m *ledger.MemberSet) { m.Members[0].Keys[7] = spki(200) }, "key 0": func(m *ledger.MemberSet) { m.Members[0].Keys[0] = spki(200) },
+		"name": func(m *ledger.MemberSet) { m.Members[1].Name = "A" }, "six keys": func(m *ledger.MemberSet) { delete(m.Members[0].Keys, 6) },
+		"Ed25519 for ML-DSA": func(m *ledger.MemberSet) { m.Members[0].Keys[7] = spki(200) },
+		"eight keys":         func(m *ledger.MemberSet) { m.Members[0].Keys[8] = spki(200) }, "key 0": func(m *ledger.MemberSet) { m.Members[0].Keys[0] = spki(200) },
 		"a key twice":               func(m *ledger.MemberSet) { m.Members[0].Keys[6] = m.Members[1].Keys[1] },
 		"long log key":              func(m *ledger.MemberSet) { m.Members[0].Keys[1] = append(spki(1), 0) },
 		"block key of another kind": func(m *ledger.MemberSet) { m.Members[0].Keys[3] = []byte{1} },

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/cosign"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -106,6 +107,7 @@ func (e *example) found(t testing.TB) {
 	for i, name := range keyNames[:6] {
 		member.Keys[uint64(i+1)] = e.spki(name)
 	}
+	member.Keys[ledger.KeyMLDSA] = ledgertest.Unfounded(0).SPKI("acme/mldsa")
 	raw, err := ledger.Found(ledger.Founding{Rules: 1,
 		Consortium: "quorate.example", Channel: "main", Quorum: 1, Members: []ledger.FoundingMember{member},
 		Organisations: []ledger.Organisation{{Name: "acme", LegalName: "Acme Radio AG", Roles: ledger.RoleMember | ledger.RoleVendor,

@@ -223,7 +223,7 @@ func (x *Member) same(y *Member) bool {
 	if x.Name != y.Name || x.Org != y.Org {
 		return false
 	}
-	for p := KeyLog; p <= KeyGovernance; p++ {
+	for p := KeyLog; p <= LastKey; p++ {
 		if !bytes.Equal(x.Keys[p], y.Keys[p]) {
 			return false
 		}
@@ -277,7 +277,7 @@ func (h *MemberHistory) CheckNoReuse(m, next *MemberSet) *reason.Error {
 		if n, taken := h.names[x.Name]; taken && n != x.Number {
 			return reason.New(reason.MemberReused, "the name %q belonged to member %d", x.Name, n)
 		}
-		for p := KeyLog; p <= KeyGovernance; p++ {
+		for p := KeyLog; p <= LastKey; p++ {
 			spki := x.Keys[p]
 			if at, taken := h.keys[Sum(spki)]; taken && (old == nil || !bytes.Equal(old.Keys[p], spki)) {
 				return reason.New(reason.MemberKeyReused, "key %d of %q was key %d of member %d", p, x.Name, at.purpose, at.member)

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Purposes of a member's six keys. Each key has exactly one purpose.
+// Purposes of a member's seven keys. Each key has exactly one purpose.
 const (
 	KeyLog        uint64 = 1 // signs checkpoints under the origin's name; Ed25519
 	KeyCosigning  uint64 = 2 // cosigns checkpoints that are valid and consistent with its earlier ones; Ed25519
@@ -22,6 +22,9 @@ const (
 	KeyTLS        uint64 = 4 // authenticates TLS connections between nodes
 	KeyResponder  uint64 = 5 // signs OCSP responses
 	KeyGovernance uint64 = 6 // signs proposals and votes
+	KeyMLDSA      uint64 = 7 // cosigns checkpoints that are already final; ML-DSA-44
+
+	LastKey = KeyMLDSA // the highest purpose
 )
 
 // A MemberSet is a numbered document that lists a channel's members and their keys. It is identified by the SHA-256 of
@@ -87,7 +90,7 @@ func (m *MemberSet) check() error {
 			return fmt.Errorf("member %d %q has an invalid or repeated name, or its number is out of order", x.Number, x.Name)
 		}
 		last, names[x.Name] = x.Number, true
-		for p := KeyLog; p <= KeyGovernance; p++ {
+		for p := KeyLog; p <= LastKey; p++ {
 			spki, ok := x.Keys[p]
 			if !ok || keys[Sum(spki)] {
 				return fmt.Errorf("member %q: key %d missing or used twice", x.Name, p)
@@ -99,7 +102,10 @@ func (m *MemberSet) check() error {
 				}
 			}
 		}
-		if len(x.Keys) != int(KeyGovernance) {
+		if _, ok := m.PostQuantumKey(&x); !ok {
+			return fmt.Errorf("member %q: key %d is not ML-DSA-44", x.Name, KeyMLDSA)
+		}
+		if len(x.Keys) != int(LastKey) {
 			return fmt.Errorf("member %q: unknown key purpose", x.Name)
 		}
 	}

@@ -117,9 +117,9 @@ const (
 	ResponderName = "responder.pem"
 )
 
-// MemberKeys maps the purpose of each of a member's six keys to its file name.
+// MemberKeys maps the purpose of each of a member's seven keys to its file name.
 var MemberKeys = map[uint64]string{ledger.KeyLog: "log.key", ledger.KeyCosigning: "cosigning.key", ledger.KeyBlock: "block.key",
-	ledger.KeyTLS: "tls.key", ledger.KeyResponder: "responder.key", ledger.KeyGovernance: "governance.key"}
+	ledger.KeyTLS: "tls.key", ledger.KeyResponder: "responder.key", ledger.KeyGovernance: "governance.key", ledger.KeyMLDSA: "mldsa.key"}
 
 // Create creates a consortium's directory with all keys, the genesis block, the trust policy and the nodes' data
 // directories. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
@@ -270,7 +270,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 	return f, gov, block, nil
 }
 
-// member reads or generates a member's six keys.
+// member reads or generates a member's seven keys.
 func (k *keyMaker) member(name string) (m ledger.FoundingMember, governance ledger.Signer, block ed25519.PrivateKey) {
 	m = ledger.FoundingMember{Name: name, Keys: map[uint64][]byte{}}
 	for purpose, file := range MemberKeys {

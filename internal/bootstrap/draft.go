@@ -103,7 +103,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*le
 	}
 	sigs := slices.Clone(more)
 	for _, f := range files {
-		raw, err := input.ReadSmall(f, 4<<10)
+		raw, err := input.ReadSmall(f, 16<<10)
 		if err != nil {
 			return nil, nil, err
 		}

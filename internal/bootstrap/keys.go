@@ -18,10 +18,13 @@ func PurposeNames() map[string]uint64 {
 }
 
 // MemberKeyKind returns the algorithm of a new member key. TLS and responder keys use P-256, which all TLS and OCSP
-// clients support. The others use Ed25519.
+// clients support. The others use Ed25519, except for the ML-DSA key.
 func MemberKeyKind(purpose uint64) profile.KeyKind {
 	if purpose == ledger.KeyTLS || purpose == ledger.KeyResponder {
 		return profile.P256
+	}
+	if purpose == ledger.KeyMLDSA {
+		return profile.MLDSA44
 	}
 	return profile.Ed25519
 }

@@ -19,7 +19,7 @@ import (
 // before it signs, because the author of that file could otherwise put a key of its own in the member's place.
 type OwnKeys []string
 
-// CheckMember returns a usage error unless the directories have all six keys of m.
+// CheckMember returns a usage error unless the directories have all seven keys of m.
 func (dirs OwnKeys) CheckMember(m *ledger.Member) error {
 	purposes := PurposeNames()
 	for _, name := range slices.Sorted(maps.Keys(purposes)) {

@@ -154,7 +154,7 @@ func (c *Channel) health(ctx context.Context) (wire.Health, error) {
 // startChannel opens a channel's node and connects it to its peers. It returns once the node is ready.
 func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger) (*node.Node, error) {
 	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log, Executions: &m.executions,
-		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block,
+		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block, MLDSAKeys: []crypto.Signer{m.cfg.Keys.mldsa, m.cfg.Keys.more.mldsa},
 		More: []node.MemberKeys{{Log: m.cfg.Keys.more.Log, Cosigning: m.cfg.Keys.more.Cosigning, Block: m.cfg.Keys.more.Block}}}
 	if m.port != nil {
 		var more []crypto.Signer

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
-	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
@@ -44,7 +43,7 @@ type Config struct {
 	// the same file system. Never copy an old one back, because the member could then contradict what it has signed.
 	Data string `json:"data"`
 
-	// Keys is the directory of log.key, cosigning.key, block.key, tls.key and responder.key, each with mode 0600.
+	// Keys is the directory of log.key, cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode 0600.
 	// During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the member.
 	Keys string `json:"keys"`
 
@@ -195,9 +194,13 @@ func (c *Config) CheckGenesisKeys() error {
 	if row == nil {
 		return nil
 	}
-	keys := map[uint64]crypto.Signer{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block}
+	keys := map[uint64]crypto.Signer{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block,
+		ledger.KeyMLDSA: c.keys.mldsa}
 	for _, purpose := range nodePurposes {
-		if key := keys[purpose]; key != nil && !bytes.Equal(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)), row.Keys[purpose]) {
+		if keys[purpose] == nil {
+			continue
+		}
+		if spki, err := ca.SPKI(keys[purpose].Public()); err != nil || !bytes.Equal(spki, row.Keys[purpose]) {
 			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s", bootstrap.MemberKeys[purpose], c.Keys, c.Member)
 		}
 	}

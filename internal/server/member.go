@@ -30,15 +30,16 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// nodeKeys holds the five private keys that a node uses. The node never has the member's governance key.
+// nodeKeys holds the six private keys that a node uses. The node never has the member's governance key.
 type nodeKeys struct {
 	Log, Cosigning, Block crypto.Signer // Ed25519
 	tls, Responder        crypto.Signer
+	mldsa                 crypto.Signer
 	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
 }
 
 // nodePurposes lists the purposes of the keys in nodeKeys.
-var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder}
+var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder, ledger.KeyMLDSA}
 
 // ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
 // active.
@@ -67,6 +68,9 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 		return nil
 	case ledger.KeyResponder:
 		k.Responder = key
+		return nil
+	case ledger.KeyMLDSA:
+		k.mldsa = key
 		return nil
 	}
 	if _, ok := key.Public().(ed25519.PublicKey); !ok {

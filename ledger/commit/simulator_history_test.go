@@ -1,6 +1,7 @@
 package commit_test
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -226,7 +227,7 @@ func (h *history) know(m *ledger.MemberSet) {
 		h.vkeys[i] = append(h.vkeys[i], w.Key)
 		for g := 1; g < 20; g++ {
 			k := h.c.Key(ledgertest.KeyName(w.Name, ledger.KeyCosigning, g))
-			if w.Key.Public.Equal(k.Public()) {
+			if bytes.Equal(w.Key.Public, k.Public().(ed25519.PublicKey)) {
 				h.keys[w.Key.String()] = k
 			}
 		}

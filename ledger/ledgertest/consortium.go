@@ -9,8 +9,11 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
+
+	"filippo.io/mldsa"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -20,8 +23,8 @@ import (
 // Start is the genesis time of every test consortium.
 var Start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
-// Consortium is a test consortium. All keys are Ed25519 and derived from the seed, so tests are reproducible. It has
-// these organisations:
+// Consortium is a test consortium. Its keys are derived, so tests are reproducible. All but the members' ML-DSA keys are
+// Ed25519. It has these organisations:
 //
 //   - the members ca-a, ca-b and so on
 //   - the vendor acme-cells (serial prefix ACME-, DNS suffix acme-cells.example, two line keys, 2 of 3 admins)
@@ -51,8 +54,29 @@ func (c *Consortium) Key(name string) ed25519.PrivateKey {
 	return k
 }
 
+// mldsaKeys caches ML-DSA keys by their seeds. Simulators create thousands of consortia, and each key takes as long to
+// derive as ten Ed25519 keys.
+var mldsaKeys sync.Map
+
+// MLDSAKey returns the ML-DSA-44 key with a name such as "ca-a/mldsa". It is the same in every test consortium.
+func (c *Consortium) MLDSAKey(name string) *mldsa.PrivateKey {
+	seed := sha256.Sum256([]byte(name))
+	if k, ok := mldsaKeys.Load(seed); ok {
+		return k.(*mldsa.PrivateKey)
+	}
+	k, err := mldsa.NewPrivateKey(mldsa.MLDSA44(), seed[:])
+	if err != nil {
+		panic(err)
+	}
+	mldsaKeys.Store(seed, k)
+	return k
+}
+
 // SPKI returns the SubjectPublicKeyInfo of a named key.
 func (c *Consortium) SPKI(name string) []byte {
+	if strings.Contains(name, "/"+keyNames[ledger.KeyMLDSA]) {
+		return ledger.MLDSA44SPKI(c.MLDSAKey(name).PublicKey().Bytes())
+	}
 	return ledger.Ed25519SPKI(c.Key(name).Public().(ed25519.PublicKey))
 }
 
@@ -100,8 +124,7 @@ func (c *Consortium) Founding(members int, q Quotas) (*ledger.Founding, []ledger
 		name := "ca-" + string(rune('a'+i))
 		org(name, ledger.RoleMember, 1, 1)
 		m := ledger.FoundingMember{Name: name, Keys: map[uint64][]byte{}}
-		for p, k := range map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block",
-			ledger.KeyTLS: "tls", ledger.KeyResponder: "responder", ledger.KeyGovernance: "governance"} {
+		for p, k := range keyNames {
 			m.Keys[p] = c.SPKI(name + "/" + k)
 		}
 		f.Members = append(f.Members, m)

@@ -29,7 +29,7 @@ func FoundGoverned(seed uint64, members, spare int) *Consortium {
 
 // keyNames are the names of a member's keys, by purpose.
 var keyNames = map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block", ledger.KeyTLS: "tls",
-	ledger.KeyResponder: "responder", ledger.KeyGovernance: "governance"}
+	ledger.KeyResponder: "responder", ledger.KeyGovernance: "governance", ledger.KeyMLDSA: "mldsa"}
 
 // Member returns a member set entry for a registered organisation. Keys of generation 1 have names such as "ca-e/log",
 // and keys of generation 2 have names such as "ca-e/log-2".

@@ -47,6 +47,10 @@ type Config struct {
 	CosigningKey crypto.Signer // cosigns checkpoints
 	BlockKey     crypto.Signer // signs block headers
 
+	// MLDSAKeys are this member's ML-DSA-44 keys, for any member sets. Nil items are ignored. A node with an empty list
+	// takes no part in post-quantum checkpoints.
+	MLDSAKeys []crypto.Signer
+
 	// More holds this member's keys for future or previous member sets. The active member set determines which keys
 	// sign.
 	More []MemberKeys

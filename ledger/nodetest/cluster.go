@@ -115,7 +115,8 @@ func (c *Cluster) config(name string) node.Config {
 	return node.Config{FS: c.signed[name], Dir: c.Dir(name), Genesis: c.C.Genesis, Member: name, LogKey: c.C.Key(name + "/log"),
 		CosigningKey: c.C.Key(name + "/cosigning"), BlockKey: c.C.Key(name + "/block"),
 		More: []node.MemberKeys{{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)}}, Now: c.clock(name), Log: log,
-		Tick: 100 * time.Millisecond, Heartbeat: c.Heartbeat, Withheld: c.Withheld, Entries: c.Entries, Part: 3,
+		MLDSAKeys: []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
+		Tick:      100 * time.Millisecond, Heartbeat: c.Heartbeat, Withheld: c.Withheld, Entries: c.Entries, Part: 3,
 		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} }}
 }
 

@@ -65,7 +65,7 @@ func (r *registry) registered(m *ledger.Member, active bool) *reason.Error {
 
 // newMemberKeys checks that a member's new keys parse and are not used for any other purpose.
 func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
-	for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
+	for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 		if old != nil && bytes.Equal(old.Keys[p], m.Keys[p]) {
 			continue
 		}
@@ -91,7 +91,7 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 	return nil, nil
 }
 
-// distinctKeyIDs reports whether a member's cosigning key is unchanged or has a new key id. Both keys sign the handover
+// distinctKeyIDs reports whether each cosigning key of a member is unchanged or has a new key id. Both keys sign the handover
 // checkpoint under one name, and a note identifies a key by only 32 bits. A member could search for two keys with the
 // same id, and then no one could verify that checkpoint.
 func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
@@ -100,7 +100,9 @@ func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 		return tlog.VKey{Name: m.CosignerName(x.Name), Type: tlog.TypeCosignature, Public: key}.ID()
 	}
 	same := bytes.Equal(old.Keys[ledger.KeyCosigning], now.Keys[ledger.KeyCosigning])
-	return same || id(old) != id(now)
+	before, _ := m.PostQuantumKey(old)
+	after, _ := m.PostQuantumKey(now)
+	return (same || id(old) != id(now)) && (before.Equal(after) || before.ID() != after.ID())
 }
 
 // changeMembers schedules a member set for the next height. The signatures in the change and in the votes must together

@@ -25,10 +25,10 @@ func (p *Policy) Fingerprint() Hash {
 		fmt.Fprintf(&b, "suspended %d %s\n", s.Height, strings.Join(s.Members, " "))
 	}
 	for _, l := range p.Logs {
-		fmt.Fprintf(&b, "log %x\n", []byte(l.Key.Public))
+		fmt.Fprintf(&b, "log %x\n", l.Key.Public)
 	}
 	for _, w := range p.Witnesses {
-		fmt.Fprintf(&b, "witness %s %s %x\n", w.Name, w.Key.Name, []byte(w.Key.Public))
+		fmt.Fprintf(&b, "witness %s %s %x\n", w.Name, w.Key.Name, w.Key.Public)
 	}
 	fmt.Fprintf(&b, "quorum %d\n", p.Quorum)
 	return sha256.Sum256([]byte(b.String()))

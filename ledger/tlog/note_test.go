@@ -110,7 +110,7 @@ func TestVKey(t *testing.T) {
 	}
 	for _, v := range []tlog.VKey{logVKey(0), memberVKey(0)} {
 		got, err := tlog.ParseVKey(v.String())
-		if err != nil || got.String() != v.String() || !got.Public.Equal(v.Public) {
+		if err != nil || got.String() != v.String() || !bytes.Equal(got.Public, v.Public) {
 			t.Errorf("%s parsed as %v, %v", v, got, err)
 		}
 	}
@@ -141,7 +141,7 @@ func TestParseVKeyRefuses(t *testing.T) {
 		"ML-DSA type":      with(func(v *tlog.VKey) { v.Type = 0x06 }),
 		"short key":        with(func(v *tlog.VKey) { v.Public = v.Public[:31] }),
 		"long key":         with(func(v *tlog.VKey) { v.Public = append(bytes.Clone(v.Public), 0) }),
-		"ML-DSA key":       with(func(v *tlog.VKey) { v.Type, v.Public = 0x06, make([]byte, 1312) }),
+		"long Ed25519 key": with(func(v *tlog.VKey) { v.Public = make([]byte, 1312) }),
 		"another id":       name + "+00000000+" + encoded,
 		"id in upper case": name + "+" + strings.ToUpper(id) + "+" + encoded,
 		"id of 9 digits":   name + "+0" + id + "+" + encoded,

@@ -49,7 +49,7 @@ type PolicyLog struct {
 // A PolicyWitness is a "witness" line of a policy. It gives a member's cosigning key.
 type PolicyWitness struct {
 	Name string // the member's name within the policy
-	Key  VKey   // TypeCosignature
+	Key  VKey   // TypeCosignature or TypeMLDSA; the same type for all witnesses
 	URL  string // optional; http or https
 }
 
@@ -109,11 +109,15 @@ func (p *Policy) check() error {
 	}
 	names := make(map[string]bool)
 	cosigners := make(map[string]bool)
+	typ := TypeCosignature
+	if p.PostQuantum() {
+		typ = TypeMLDSA
+	}
 	for _, w := range p.Witnesses {
 		if err := checkPolicyName(w.Name); err != nil {
 			return fmt.Errorf("witness: %w", err)
 		}
-		if err := checkPolicyKey(w.Key, TypeCosignature, w.URL, public); err != nil {
+		if err := checkPolicyKey(w.Key, typ, w.URL, public); err != nil {
 			return fmt.Errorf("witness %s: %w", w.Name, err)
 		}
 		if names[w.Name] {

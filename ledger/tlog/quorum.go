@@ -23,13 +23,14 @@ type Verified struct {
 }
 
 // Verify checks a signed checkpoint against the policy. The checkpoint must belong to a log of the policy's channel, be
-// signed by a log key, and be cosigned by a quorum of distinct members.
+// signed by a log key, and be cosigned by a quorum of distinct members. A post-quantum policy ignores log
+// signatures, because they are classical.
 //
 // Verify ignores signatures by unknown keys. It rejects the whole note if a key in the policy has an invalid signature
 // or more than one. It checks neither the checkpoint's age nor the policy's expiry.
 //
 // The error is that of [Policy.Check], or has one of the reason codes BadCheckpoint, WrongOrigin, NoLogSignature,
-// QuorumNotReached and DuplicateCosigner.
+// NotPostQuantum, QuorumNotReached and DuplicateCosigner.
 func (p *Policy) Verify(note []byte) (*Verified, error) {
 	if err := p.Check(); err != nil {
 		return nil, err
@@ -41,12 +42,20 @@ func (p *Policy) Verify(note []byte) (*Verified, error) {
 	if !p.Covers(c.Origin) {
 		return nil, reason.New(reason.WrongOrigin, "checkpoint of %q, want %q or another log of that channel", c.Origin, p.Origin)
 	}
-	if err := p.verifyLog(c, sigs); err != nil {
+	if !p.PostQuantum() {
+		err = p.verifyLog(c, sigs)
+	} else if !slices.ContainsFunc(sigs, isMLDSA) {
+		err = reason.New(reason.NotPostQuantum, "")
+	}
+	if err != nil {
 		return nil, err
 	}
 	votes, err := p.cosignatures(c, sigs)
 	if err != nil {
 		return nil, err
+	}
+	if len(votes) == 0 && !p.PostQuantum() && slices.ContainsFunc(sigs, isMLDSA) {
+		return nil, reason.New(reason.QuorumNotReached, "the proof is post-quantum, but the trust policy is classical")
 	}
 	if len(votes) < p.Quorum {
 		return nil, reason.New(reason.QuorumNotReached, "%d of %d members, want %d", len(votes), p.N(), p.Quorum)

@@ -55,12 +55,17 @@ func Cosign(c Checkpoint, name string, time uint64, key ed25519.PrivateKey) Sign
 // VerifyCosignature reports whether s is a valid cosignature on c by the key v, and returns its time in seconds since
 // 1970. It rejects a time of 0 or above 2^63-1. The caller must check that the time is plausible.
 func VerifyCosignature(c Checkpoint, v VKey, s Signature) (time uint64, ok bool) {
-	if v.Type != TypeCosignature || !v.matches(s) || len(v.Public) != ed25519.PublicKeySize ||
-		len(s.Bytes) != timeSize+ed25519.SignatureSize {
+	if !v.matches(s) || len(s.Bytes) < timeSize {
 		return 0, false
 	}
-	time = binary.BigEndian.Uint64(s.Bytes)
-	if time == 0 || time > math.MaxInt64 || !ed25519.Verify(v.Public, cosigned(c, time), s.Bytes[timeSize:]) {
+	time, sig := binary.BigEndian.Uint64(s.Bytes), s.Bytes[timeSize:]
+	switch v.Type {
+	case TypeCosignature:
+		ok = len(v.Public) == ed25519.PublicKeySize && ed25519.Verify(v.Public, cosigned(c, time), sig)
+	case TypeMLDSA:
+		ok = verifyMLDSA(c, v, time, sig)
+	}
+	if !ok || time == 0 || time > math.MaxInt64 {
 		return 0, false
 	}
 	return time, true

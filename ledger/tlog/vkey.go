@@ -1,6 +1,7 @@
 package tlog
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/base64"
@@ -10,12 +11,15 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"filippo.io/mldsa"
 )
 
 // Signature types of c2sp.org/signed-note. Each has its own key ids and its own signed message.
 const (
 	TypeLog         byte = 0x01 // Ed25519 over the note text: a log's own signature
 	TypeCosignature byte = 0x04 // Ed25519 cosignature/v1 with a time, c2sp.org/tlog-cosignature
+	TypeMLDSA       byte = 0x06 // ML-DSA-44 cosignature with a time, c2sp.org/tlog-cosignature
 )
 
 // maxName is the maximum length of an origin or key name, in bytes. ML-DSA cosignatures encode that length in one byte.
@@ -25,8 +29,8 @@ const maxName = 255
 // form is <name>+<hex id>+base64(type || public key).
 type VKey struct {
 	Name   string
-	Type   byte // TypeLog or TypeCosignature
-	Public ed25519.PublicKey
+	Type   byte   // TypeLog, TypeCosignature or TypeMLDSA
+	Public []byte // 32 bytes for Ed25519, and 1,312 for ML-DSA-44
 }
 
 // ID returns the key id that signature lines use: the first four bytes of SHA-256(name || 0x0A || type || public key),
@@ -45,21 +49,20 @@ func (v VKey) String() string {
 	return fmt.Sprintf("%s+%08x+%s", v.Name, v.ID(), base64.StdEncoding.EncodeToString(append([]byte{v.Type}, v.Public...)))
 }
 
-// ParseVKey is the inverse of [VKey.String]. It accepts only the types TypeLog and TypeCosignature, and checks the key
-// id.
+// ParseVKey is the inverse of [VKey.String]. It accepts only the three types of this package, and checks the key id.
 func ParseVKey(s string) (VKey, error) {
 	// Errors quote only the name, because s might be a private key that was passed by mistake.
 	name, rest, _ := strings.Cut(s, "+")
 	_, encoded, _ := strings.Cut(rest, "+")
-	if len(encoded) > base64.StdEncoding.EncodedLen(1+ed25519.PublicKeySize) {
-		return VKey{}, errors.New("verifier key: too long for Ed25519")
+	if len(encoded) > base64.StdEncoding.EncodedLen(1+mldsa.MLDSA44PublicKeySize) {
+		return VKey{}, errors.New("verifier key: too long")
 	}
 	key, err := base64.StdEncoding.Strict().DecodeString(encoded)
 	if err != nil {
 		return VKey{}, fmt.Errorf("verifier key: %w", err)
 	}
-	if len(key) != 1+ed25519.PublicKeySize {
-		return VKey{}, fmt.Errorf("verifier key: %d bytes, want a type and %d", len(key), ed25519.PublicKeySize)
+	if len(key) == 0 {
+		return VKey{}, errors.New("verifier key: the type and the key are missing")
 	}
 	v := VKey{Name: name, Type: key[0], Public: key[1:]}
 	if err := v.check(); err != nil {
@@ -76,10 +79,13 @@ func (v VKey) check() error {
 	if err := checkName(v.Name); err != nil {
 		return fmt.Errorf("verifier key: %w", err)
 	}
-	if v.Type != TypeLog && v.Type != TypeCosignature {
+	size := ed25519.PublicKeySize
+	if v.Type == TypeMLDSA {
+		size = mldsa.MLDSA44PublicKeySize
+	} else if v.Type != TypeLog && v.Type != TypeCosignature {
 		return fmt.Errorf("verifier key of %.80q: unknown signature type 0x%02x", v.Name, v.Type)
 	}
-	if len(v.Public) != ed25519.PublicKeySize {
+	if len(v.Public) != size {
 		return fmt.Errorf("verifier key of %.80q: a public key of %d bytes", v.Name, len(v.Public))
 	}
 	return nil
@@ -108,5 +114,5 @@ func validName(name string) bool {
 
 // Equal reports whether v and o have the same name, type and public key.
 func (v VKey) Equal(o VKey) bool {
-	return v.Name == o.Name && v.Type == o.Type && v.Public.Equal(o.Public)
+	return v.Name == o.Name && v.Type == o.Type && bytes.Equal(v.Public, o.Public)
 }

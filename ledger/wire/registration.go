@@ -126,7 +126,7 @@ func describeMemberSet(document []byte) *MemberSet {
 	out.Number, out.Quorum = m.Number, m.Quorum
 	for _, x := range m.Members {
 		row := Member{Number: x.Number, Name: x.Name}
-		for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
+		for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 			row.Keys = append(row.Keys, keyID(x.Keys[p]))
 		}
 		out.Members = append(out.Members, row)

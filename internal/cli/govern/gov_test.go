@@ -125,7 +125,7 @@ func TestOperationKeys(t *testing.T) {
 		want int
 	}{
 		{ledger.EncodeBody(ledger.OpOrganisationChange, ledger.OrganisationChange{AdminM: 1, Admins: []ledger.Admin{{SPKI: spki, Possession: []byte{}}}}), 1},
-		{ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: c.After(c.Set, ledgertest.Leaves("ca-d")), Signatures: []ledger.MemberSignature{}}), 3 * 6},
+		{ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: c.After(c.Set, ledgertest.Leaves("ca-d")), Signatures: []ledger.MemberSignature{}}), 3 * 7},
 	} {
 		keys, err := operationKeys(x.body, func(id string) string { return id })
 		found := slices.ContainsFunc(keys, func(k shownKey) bool { return k.ID == fmt.Sprintf("%x", ledger.Sum(spki)) })

@@ -49,7 +49,7 @@ func purposeName(purpose uint64) string {
 // memberKeys returns all keys of the members, in the order of their purposes.
 func memberKeys(members ...ledger.Member) (keys []shownKey) {
 	for _, m := range members {
-		for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
+		for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 			keys = append(keys, describeKey(m.Name, purposeName(p), m.Keys[p]))
 		}
 	}

@@ -46,7 +46,7 @@ func newMemberKeys() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keys [--only NAME,...] [--json] DIR",
 		Short: "Generate a member's keys",
-		Long: `Generate a member's six keys in DIR: log, cosigning, block, tls, responder and governance. Each is written as NAME.key
+		Long: `Generate a member's seven keys in DIR: log, cosigning, block, tls, responder, governance and mldsa. Each is written as NAME.key
 (private, mode 0600) and NAME.pub (public). The command never overwrites a file. The node does not need the governance
 key, so keep that key on another machine.`,
 		Example: "  quorate member keys ca-e-keys\n  quorate member keys --only cosigning,tls new-keys",
@@ -72,7 +72,7 @@ key, so keep that key on another machine.`,
 		}
 		return object{"keys": keys}, cli.PrintKeys(cmd.OutOrStdout(), keys)
 	})
-	cmd.Flags().StringSliceVar(&only, "only", nil, "names of the keys to generate (default: all six)")
+	cmd.Flags().StringSliceVar(&only, "only", nil, "names of the keys to generate (default: all seven)")
 	return cmd
 }
 
@@ -85,7 +85,7 @@ func newMemberChange() *cobra.Command {
 		Short: "Write the next member set, for a proposal",
 		Long: `Verify the current member set, apply one change to it and write the result to a file.
 
---add reads all six public keys from --keys. The organisation must already be registered with the member role. Together
+--add reads all seven public keys from --keys. The organisation must already be registered with the member role. Together
 with --remove, it replaces a member. --rotate replaces only the keys that it finds in --keys. The member that is new or
 has new keys must then sign the file with quorate member sign.`,
 		Example: `  quorate member change --node http://127.0.0.1:8440 --policy q/policy --add ca-e --keys ca-e-keys --out next
@@ -114,7 +114,7 @@ has new keys must then sign the file with quorate member sign.`,
 	cmd.Flags().StringVar(&add, "add", "", "name of the member to add")
 	cmd.Flags().StringVar(&remove, "remove", "", "name of the member to remove")
 	cmd.Flags().StringVar(&rotate, "rotate", "", "name of the member that gets new keys")
-	cmd.Flags().StringVar(&keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub")
+	cmd.Flags().StringVar(&keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub")
 	cmd.Flags().Uint64Var(&quorum, "quorum", 0, "number of members that must cosign (default: the smallest number above two thirds)")
 	cmd.Flags().StringVar(&out, "out", "", "file to write the member set to")
 	return cmd
@@ -225,7 +225,7 @@ func (e *setEditor) rotate(name string) error {
 		found++
 	}
 	if found == 0 {
-		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub", e.keys))
+		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub", e.keys))
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func newMemberSign() *cobra.Command {
 		Long: `Sign a file from quorate member change, to confirm that the keys listed for you are yours. Only a member that is new or
 has new keys does this, with the governance key that it has in the new set. The other members sign by voting.
 
-The command refuses to sign unless you hold all six keys that the set lists for you. It looks for their .pub files next
+The command refuses to sign unless you hold all seven keys that the set lists for you. It looks for their .pub files next
 to the governance key and in each --keys directory. It then prints every member and key in the set.`,
 		Example: "  quorate member sign --signer ca-e-keys/governance.key next",
 		Args:    cli.Args(cobra.ExactArgs(1)),
@@ -317,7 +317,7 @@ func printMemberChanges(out io.Writer, now, next *ledger.MemberSet) {
 			fmt.Fprintf(out, "+ member %d %s\n", m.Number, m.Name)
 			continue
 		}
-		for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
+		for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 			if string(old.Keys[p]) != string(m.Keys[p]) {
 				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, purposeName(p), ledger.Sum(m.Keys[p]))
 			}

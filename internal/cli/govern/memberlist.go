@@ -79,7 +79,7 @@ func (s *shownMemberSet) printSummary(w io.Writer) {
 
 func (s *shownMemberSet) printTable(w io.Writer) error {
 	headers := []string{"NUMBER", "NAME", "STATUS"}
-	for p := ledger.KeyLog; p <= ledger.KeyGovernance; p++ {
+	for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 		headers = append(headers, strings.ToUpper(purposeName(p)))
 	}
 	table := cli.NewTable(headers...)

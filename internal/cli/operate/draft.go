@@ -119,7 +119,7 @@ func newBootstrapSign() *cobra.Command {
 		Use:   "sign --draft FILE --keys DIR... [--signer KEY] --out FILE",
 		Short: "Agree to be a member of a new consortium",
 		Long: `Sign a draft with your governance key, and print its contents. The command refuses to sign unless --keys has
-the six member keys and every admin key that the draft gives you, because anyone with a substituted key could act in your name.
+the seven member keys and every admin key that the draft gives you, because anyone with a substituted key could act in your name.
 
 Before you return the signature, compare the printed id with the other members over a separate channel, such as the
 telephone.`,
