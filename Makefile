@@ -7,6 +7,8 @@ BIN ?= $(DIST)
 # Nothing has been released, so the version is the date and hash of the last commit.
 VERSION ?= 0.0.0~git$(or $(shell git log -1 --format=%cd.%h --date=format:%Y%m%d 2>/dev/null),unknown)
 NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+# With PKCS11=1 the programs can use hardware modules. They then need a C compiler to build, and libc to run.
+PKCS11 ?= 0
 BENCHMARKS ?= publish ocsp revoke
 
 .PHONY: build test lint soak bench package clean $(PROGRAMS:%=$(DIST)/%)
@@ -14,7 +16,7 @@ BENCHMARKS ?= publish ocsp revoke
 build: $(PROGRAMS:%=$(DIST)/%)
 
 $(PROGRAMS:%=$(DIST)/%):
-	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $@ ./cmd/$(@F)
+	CGO_ENABLED=$(PKCS11) go build -tags pkcs11 -trimpath -ldflags='-s -w' -o $@ ./cmd/$(@F)
 
 test:
 	go test ./...
@@ -31,6 +33,7 @@ soak:
 bench:
 	set -e; for benchmark in $(BENCHMARKS); do go run ./cmd/quorate-bench $$benchmark; done
 
+package: PKCS11 = 1
 package: STAGE = $(DIST)/stage
 package: $(PROGRAMS:%=$(BIN)/%)
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/man

@@ -94,7 +94,7 @@ func openBackendCA(dir string) (b *backendCA, err error) {
 		return nil, err
 	}
 	keyFile := filepath.Join(dir, "backend-ca.key")
-	if b.key, err = ca.ReadSigner(keyFile); errors.Is(err, fs.ErrNotExist) {
+	if b.key, err = keystore.Open(keyFile); errors.Is(err, fs.ErrNotExist) {
 		if b.key, err = ca.GenerateKey(profile.P256, rand.Reader); err == nil {
 			err = ca.WriteKey(keyFile, b.key)
 		}

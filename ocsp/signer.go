@@ -101,10 +101,7 @@ func (s *signer) sign(d *responseData) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding the response data: %w", err)
 	}
-	if s.algorithm.hash != 0 {
-		message = digest(s.algorithm.hash, message)
-	}
-	signature, err := s.key.Sign(s.random, message, s.algorithm.hash)
+	signature, err := crypto.SignMessage(s.key, s.random, message, s.algorithm.hash)
 	if err != nil {
 		return nil, fmt.Errorf("signing an answer: %w", err)
 	}

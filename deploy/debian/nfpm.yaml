@@ -14,6 +14,7 @@ description: |
   and cosign them. This package contains the member node, the operator service,
   the gateway and the command-line client.
 depends:
+  - libc6 (>= 2.34)
   - systemd | systemd-sysusers
   - systemd | systemd-tmpfiles
 recommends:

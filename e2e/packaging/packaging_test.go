@@ -41,7 +41,7 @@ func TestDebianPackage(t *testing.T) {
 	harness.Uses(t)
 	dist, root := t.TempDir(), t.TempDir()
 	args := []string{"package", "DIST=" + dist, "NFPM=" + testtier.Peer(t, "nfpm")}
-	if !testtier.Long() { // a static build would compile every dependency again
+	if !testtier.Long() { // the package's own build takes minutes
 		args = append(args, "BIN="+filepath.Dir(testtier.Peer(t, "quorate")))
 	}
 	dpkg := testtier.Peer(t, "dpkg-deb")
@@ -67,6 +67,14 @@ func TestDebianPackage(t *testing.T) {
 	binary := filepath.Join(root, "usr/bin/quorate")
 	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
 		t.Errorf("the demo revoked nothing:\n%s", out)
+	}
+	if testtier.Long() {
+		for _, program := range []string{"quorate", "quorate-node", "quorate-gateway"} {
+			info := run(t, "go", "version", "-m", filepath.Join(root, "usr/bin", program))
+			if !strings.Contains(info, "eclipse-keypont/crypto11") {
+				t.Errorf("%s cannot use PKCS#11", program)
+			}
+		}
 	}
 	for _, program := range []string{"node", "serve", "gateway", "slice-gate"} {
 		t.Run(program, func(t *testing.T) { checkUnit(t, root, program) })

@@ -123,6 +123,9 @@ func ExitCode(err error) (code int, quiet bool) {
 	if v, ok := errors.AsType[Exit](err); ok {
 		return int(v), true
 	}
+	if errors.Is(err, keystore.ErrUnavailable) {
+		return ExitNo, false // The module may return, so a service manager must try again.
+	}
 	if _, ok := errors.AsType[input.UsageError](err); ok {
 		return ExitUsage, false
 	}

@@ -3,12 +3,16 @@
 //	ca.key
 //	softkms:path=ca.key
 //	pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=quorate;id=01;object=ca?pin-source=/run/secrets/pin
+//	ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent
+//
+// A key file may hold one of the last two forms in place of a key. Every command and setting that names a key file can
+// therefore use a key outside the process. Such a key fails with [ErrUnavailable] while its module is away, and works
+// again when the module returns.
 //
 // A key file may be encrypted. Its passphrase comes from the first of these that is available: the file named by
 // pin-source in a softkms URI, the file named by $QUORATE_KEY_PASSPHRASE_FILE, $QUORATE_KEY_PASSPHRASE, the terminal.
 //
-// PKCS#11 (RFC 7512) needs a build with cgo and the build tag pkcs11. A token stays open until the process ends, so open
-// a key once and keep it.
+// PKCS#11 (RFC 7512) needs a build with cgo and the build tag pkcs11.
 package keystore
 
 import (
@@ -29,7 +33,7 @@ import (
 func scheme(name string) string {
 	s, _, ok := strings.Cut(name, ":")
 	s = strings.ToLower(s)
-	known := []string{"softkms", "pkcs11", "awskms", "azurekms", "cloudkms", "capi", "mackms", "sshagentkms", "tpmkms", "yubikey"}
+	known := []string{"softkms", "pkcs11", agentScheme, "awskms", "azurekms", "cloudkms", "capi", "mackms", "sshagentkms", "tpmkms", "yubikey"}
 	if !ok || !slices.Contains(known, s) {
 		return ""
 	}
@@ -48,29 +52,43 @@ func Redact(name string) string {
 }
 
 // Permitted reports whether a name that came over the network may be opened. A PKCS#11 URI loads a library and tries a
-// PIN, so it may differ from one of the trusted URIs only in id and object. Any other name is permitted.
+// PIN, so it may differ from one of the trusted URIs only in id and object. Likewise, only the fingerprint of a key in an
+// SSH agent may differ. Any other name is permitted.
 func Permitted(name string, trusted ...string) bool {
-	token := func(name string) string {
-		u, err := uri.Parse(name)
-		if err != nil || scheme(name) != "pkcs11" {
-			return ""
-		}
-		u.Values.Del("id")
-		u.Values.Del("object")
-		return u.Values.Encode() + "?" + u.RawQuery
+	return !external(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool { return tokenOf(t) == tokenOf(name) })
+}
+
+// tokenOf returns the parts of a URI that name a token and its PIN, or an agent. It returns "" for any other name.
+func tokenOf(name string) string {
+	if scheme(name) == agentScheme {
+		_, socket, _ := strings.Cut(name, "?")
+		return agentScheme + ":?" + socket
 	}
-	return scheme(name) != "pkcs11" || token(name) != "" && slices.ContainsFunc(trusted, func(t string) bool { return token(t) == token(name) })
+	u, err := uri.Parse(name)
+	if err != nil || scheme(name) != "pkcs11" {
+		return ""
+	}
+	u.Values.Del("id")
+	u.Values.Del("object")
+	return u.Values.Encode() + "?" + u.RawQuery
 }
 
 // Open returns an existing key. It refuses a file that other users can read.
 func Open(name string) (crypto.Signer, error) {
-	if scheme(name) == "pkcs11" {
+	switch scheme(name) {
+	case "pkcs11":
 		key, err := openPKCS11(name)
-		return key, tokenError(name, err)
+		return newExternalKey(name, key, err)
+	case agentScheme:
+		key, err := openAgent(name)
+		return newExternalKey(name, key, err)
 	}
 	path, err := filePath(name)
 	if err != nil {
 		return nil, err
+	}
+	if uri := Reference(path); uri != "" {
+		return openReference(path, uri)
 	}
 	return ca.ReadEncryptedSigner(path, func() ([]byte, error) { return passphrase(name, path) })
 }
@@ -79,8 +97,10 @@ func Open(name string) (crypto.Signer, error) {
 // URI needs both id and object. If the key exists, the error wraps fs.ErrExist and the key is left alone.
 func Create(name string, kind profile.KeyKind) (crypto.Signer, error) {
 	if scheme(name) == "pkcs11" {
-		key, err := createPKCS11(name, kind)
-		return key, tokenError(name, err)
+		if err := createPKCS11(name, kind); err != nil {
+			return nil, tokenError(name, err)
+		}
+		return Open(name)
 	}
 	path, err := filePath(name)
 	if err != nil {
@@ -105,8 +125,10 @@ func filePath(name string) (string, error) {
 			return u.Get("path"), nil
 		}
 		return name[len("softkms:"):], nil
+	case agentScheme:
+		return "", errors.New("an SSH agent cannot generate a key; give it one with ssh-add")
 	default:
-		return "", fmt.Errorf("the KMS %q is not supported; use a key file or a pkcs11: URI", s)
+		return "", fmt.Errorf("the KMS %q is not supported; use a key file, or a pkcs11: or ssh-agent: URI", s)
 	}
 }
 
@@ -117,7 +139,16 @@ func tokenError(name string, err error) error {
 	}
 	if text := err.Error(); strings.Contains(text, "pin-value=") {
 		text, _, _ = strings.Cut(strings.ReplaceAll(text, name, "<URI>"), "pin-value=")
-		err = errors.New(text)
+		err = redactedError{text, err}
 	}
 	return fmt.Errorf("key %s: %w", Redact(name), err)
 }
+
+// A redactedError matches the same errors as its cause, but does not reveal the cause's text.
+type redactedError struct {
+	text  string
+	cause error
+}
+
+func (e redactedError) Error() string        { return e.text }
+func (e redactedError) Is(target error) bool { return errors.Is(e.cause, target) }

@@ -13,4 +13,4 @@ var errNoPKCS11 = errors.New("this build has no PKCS#11 support; build it with C
 
 func openPKCS11(string) (crypto.Signer, error) { return nil, errNoPKCS11 }
 
-func createPKCS11(string, profile.KeyKind) (crypto.Signer, error) { return nil, errNoPKCS11 }
+func createPKCS11(string, profile.KeyKind) error { return errNoPKCS11 }

@@ -21,13 +21,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestSoftHSM(t *testing.T) {
 	const module = "/usr/lib/softhsm/libsofthsm2.so"
 	tool, dir := testtier.Peer(t, "softhsm2-util"), t.TempDir()
@@ -38,7 +31,9 @@ func TestSoftHSM(t *testing.T) {
 	check(t, os.WriteFile(conf, []byte("directories.tokendir = "+t.TempDir()+"\n"), 0o600))
 	check(t, os.WriteFile(pin, []byte("s3cret\n"), 0o600))
 	t.Setenv("SOFTHSM2_CONF", conf)
-	check(t, exec.Command(tool, "--init-token", "--free", "--label", "q", "--pin", "s3cret", "--so-pin", "654321").Run())
+	for _, label := range []string{"q", "other"} {
+		check(t, exec.Command(tool, "--init-token", "--free", "--label", label, "--pin", "s3cret", "--so-pin", "654321").Run())
+	}
 	token := "pkcs11:module-path=" + module + ";token=q;"
 
 	for i, kind := range []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA} {
@@ -47,28 +42,44 @@ func TestSoftHSM(t *testing.T) {
 		if _, err := keystore.Open(token + "id=99?pin-value=s3cret"); err == nil || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("opening a missing key: %v", err)
 		}
-
-		// The key signs certificates, CRLs and ledger transactions.
-		cfg := authority.CAConfig{Key: key, CommonName: "Root", Organization: "Operator", Now: time.Now(), Validity: time.Hour}
-		root, err := authority.NewRoot(cfg)
-		check(t, err)
-		signer, err := crl.NewSigner(crl.SignerConfig{CA: root, Key: key})
-		check(t, err)
-		der, err := signer.Sign(&crl.State{AsOf: time.Now()}, 0)
-		check(t, err)
-		list, err := x509.ParseRevocationList(der)
-		check(t, err)
-		check(t, list.CheckSignatureFrom(root))
-		spki, err := ca.SPKI(key.Public())
-		check(t, err)
-		transactions, err := ledger.NewSigner(key, spki)
-		check(t, err)
-		signature, err := transactions.SignCOSE([]byte("message"))
-		check(t, err)
-		public, err := profile.ParseSPKI(spki)
-		check(t, err)
-		if !public.VerifyCOSE(public.COSE(), []byte("message"), signature) {
-			t.Errorf("%s: the transaction signature is invalid", kind)
+		signsEverything(t, key)
+	}
+	t.Run("a refused PIN is tried once", func(t *testing.T) {
+		for _, want := range []string{"CKR_PIN_INCORRECT", "not tried again"} {
+			_, err := keystore.Open(strings.Replace(token, "token=q", "token=other", 1) + "id=01?pin-value=guess")
+			if err == nil || errors.Is(err, keystore.ErrUnavailable) || !strings.Contains(err.Error(), want) {
+				t.Errorf("the error is %v, want %s", err, want)
+			}
 		}
+	})
+	t.Run("a module that returns", func(t *testing.T) { testRemoteModule(t, module) })
+}
+
+// testRemoteModule reaches the token through p11-kit's server, which it kills and starts again.
+func testRemoteModule(t *testing.T, module string) {
+	clients, _ := filepath.Glob("/usr/lib/*/pkcs11/p11-kit-client.so")
+	if len(clients) == 0 {
+		testtier.Missing(t, "p11-kit-client.so")
+	}
+	socket := filepath.Join(t.TempDir(), "hsm")
+	t.Setenv("P11_KIT_SERVER_ADDRESS", "unix:path="+socket)
+	start := func() func() {
+		return startServer(t, socket, "p11-kit", "server", "-f", "-s", "-n", socket, "--provider", module, "pkcs11:token=q")
+	}
+	stop := start()
+	var keys []crypto.Signer
+	for _, id := range []string{"01", "03"} {
+		key, err := keystore.Open("pkcs11:module-path=" + clients[0] + ";token=q;id=" + id + "?pin-value=s3cret")
+		check(t, err)
+		signsEverything(t, key)
+		keys = append(keys, key)
+	}
+	stop()
+	if _, err := keys[1].Sign(nil, []byte("message"), crypto.Hash(0)); !errors.Is(err, keystore.ErrUnavailable) {
+		t.Errorf("signing without the module: %v", err)
+	}
+	start()
+	for _, key := range keys {
+		signsEverything(t, key)
 	}
 }

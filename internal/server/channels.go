@@ -48,6 +48,10 @@ type Channel struct {
 	healthLock   chan struct{} // a lock that a context can interrupt; guards the cached health below
 	lastHealth   wire.Health
 	lastHealthAt time.Time
+	failingKey   string // the file of the key that failed the last check
+
+	keys *nodeKeys // set before the node starts
+	log  *slog.Logger
 }
 
 // healthCacheTime is how long a health report is cached. Each report needs a turn of the node's main loop and two signature
@@ -146,13 +150,28 @@ func (c *Channel) health(ctx context.Context) (wire.Health, error) {
 		h, err = s.health(h), nil
 	}
 	if err == nil && s == nil { // A cached "starting" could outlive the ready line.
+		c.checkKeys(&h)
 		c.lastHealth, c.lastHealthAt = h, time.Now()
 	}
 	return h, err
 }
 
+// checkKeys marks h as unhealthy if a key outside the process does not sign. Anybody may read h, so only the log has the
+// cause. The caller must hold c.healthLock.
+func (c *Channel) checkKeys(h *wire.Health) {
+	file, err := c.keys.check(c.currentRow())
+	if err != nil {
+		h.OK, h.Trouble = false, fmt.Sprintf("the module or agent that has %s is slow or gone; the node resumes when it returns", file)
+		if file != c.failingKey {
+			c.log.Error("a key failed its check", "file", file, "err", err)
+		}
+	}
+	c.failingKey = file
+}
+
 // startChannel opens a channel's node and connects it to its peers. It returns once the node is ready.
 func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger) (*node.Node, error) {
+	c.keys, c.log = m.cfg.Keys, log
 	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log, Executions: &m.executions,
 		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block, MLDSAKeys: []crypto.Signer{m.cfg.Keys.mldsa, m.cfg.Keys.more.mldsa},
 		More: []node.MemberKeys{{Log: m.cfg.Keys.more.Log, Cosigning: m.cfg.Keys.more.Cosigning, Block: m.cfg.Keys.more.Block}}}

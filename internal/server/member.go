@@ -100,6 +100,25 @@ func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
 	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
 }
 
+// check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign.
+func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
+	for _, keys := range []*nodeKeys{k, k.more} {
+		for purpose, key := range []crypto.Signer{ledger.KeyLog: keys.Log, ledger.KeyCosigning: keys.Cosigning, ledger.KeyBlock: keys.Block,
+			ledger.KeyTLS: keys.tls, ledger.KeyResponder: keys.Responder} {
+			if key == nil {
+				continue
+			}
+			if spki, _ := ca.SPKI(key.Public()); !bytes.Equal(spki, row.Keys[uint64(purpose)]) {
+				continue // After a rotation, the old key may be deleted.
+			}
+			if err := keystore.Check(key); err != nil {
+				return bootstrap.MemberKeys[uint64(purpose)], err
+			}
+		}
+	}
+	return "", nil
+}
+
 // MemberConfig holds the settings for [Start].
 type MemberConfig struct {
 	Name         string

@@ -74,6 +74,11 @@ func (s *countingSigner) Sign(random io.Reader, digest []byte, opts crypto.Signe
 	return s.Signer.Sign(random, digest, opts)
 }
 
+func (s *countingSigner) SignMessage(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
+	s.signatures.Add(1)
+	return crypto.SignMessage(s.Signer, random, message, opts)
+}
+
 // openIssuers opens the issuers in the database, and the one in the configuration.
 func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listenerCertificate) (*issuingCAs, error) {
 	chain, err := ReadChain(cfg.Path(cfg.CA.Chain))
@@ -103,10 +108,32 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	c.Mount(s.Env.Admin)
 	s.Go(c.Run)
 	s.Check("issuers", c.Check)
+	s.checkKey("ca-key", func() crypto.Signer {
+		if key, ok := c.State().Issuers[0].Key.(*countingSigner); ok {
+			return key.Signer
+		}
+		return nil
+	})
 	s.Expires(func(context.Context) []daemon.Expiry { return c.State().Expiries() })
 	s.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
 		Help: "Signatures by the issuing CAs' keys."}, func() float64 { return float64(c.signatures.Load()) }))
 	return c, nil
+}
+
+// checkKey adds a check that fails while a key outside the process does not sign. Anybody may read a check's error, so
+// only the log has the cause.
+func (s *Service) checkKey(name string, key func() crypto.Signer) {
+	failing := false
+	s.Check(name, func(context.Context) error {
+		err := keystore.Check(key())
+		if err != nil && !failing {
+			s.Log.Error("a key failed its check", "check", name, "err", err)
+		}
+		if failing = err != nil; failing {
+			return errors.New("the module or agent that has the key is slow or gone")
+		}
+		return nil
+	})
 }
 
 // checkCA checks the issuer in the configuration. It cannot check the others, which only the database knows.

@@ -111,9 +111,11 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	if env.Organisation, err = cfg.organisation(); err != nil {
 		return err
 	}
-	if env.ServiceKey, _, err = input.SignerOf(keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))); err != nil {
+	key, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	if env.ServiceKey, _, err = input.SignerOf(key, err); err != nil {
 		return fmt.Errorf("opening the service key: %w", err)
 	}
+	s.checkKey("service-key", func() crypto.Signer { return key })
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
 	policy, err := trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),

@@ -43,6 +43,7 @@ See docs/guides/member/members.md.`,
 
 func newMemberKeys() *cobra.Command {
 	var only []string
+	var token string
 	cmd := &cobra.Command{
 		Use:   "keys [--only NAME,...] [--json] DIR",
 		Short: "Generate a member's keys",
@@ -64,14 +65,15 @@ key, so keep that key on another machine.`,
 			if err != nil {
 				return nil, err
 			}
-			files = append(files, cli.NewKeyFile{Name: filepath.Join(a[0], name), Kind: bootstrap.MemberKeyKind(purpose)})
+			files = append(files, cli.NewKeyFile{Name: filepath.Join(a[0], name), Kind: bootstrap.MemberKeyKind(purpose), OrFile: true})
 		}
-		keys, err := cli.GenerateKeys(files...)
+		keys, err := cli.GenerateKeys(token, files...)
 		if err != nil {
 			return nil, err
 		}
 		return object{"keys": keys}, cli.PrintKeys(cmd.OutOrStdout(), keys)
 	})
+	cli.TokenFlag(cmd, &token)
 	cmd.Flags().StringSliceVar(&only, "only", nil, "names of the keys to generate (default: all seven)")
 	return cmd
 }

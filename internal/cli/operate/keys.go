@@ -15,7 +15,7 @@ import (
 )
 
 func newBootstrapKeys() *cobra.Command {
-	var member, dir string
+	var member, dir, token string
 	var admins int
 	cmd := &cobra.Command{
 		Use:   "keys --member NAME [--admins 1] [--dir DIR]",
@@ -43,9 +43,9 @@ The node does not need governance.key or the admin keys. Keep them elsewhere onc
 		}
 		purposes := bootstrap.PurposeNames()
 		for _, name := range slices.Sorted(maps.Keys(purposes)) {
-			files = append(files, cli.NewKeyFile{Name: filepath.Join(keys, name), Kind: bootstrap.MemberKeyKind(purposes[name])})
+			files = append(files, cli.NewKeyFile{Name: filepath.Join(keys, name), Kind: bootstrap.MemberKeyKind(purposes[name]), OrFile: true})
 		}
-		generated, err := cli.GenerateKeys(files...)
+		generated, err := cli.GenerateKeys(token, files...)
 		if err != nil {
 			return err
 		}
@@ -61,6 +61,7 @@ The node does not need governance.key or the admin keys. Keep them elsewhere onc
 		cli.PrintLine(cmd.OutOrStdout(), "Send the directory %s to the member that writes the draft. It contains only public keys.", public)
 		return nil
 	}
+	cli.TokenFlag(cmd, &token)
 	cmd.Flags().StringVar(&member, "member", "", "the member's name, as in the genesis file")
 	cmd.Flags().IntVar(&admins, "admins", 1, "number of admin keys, as in the genesis file")
 	cmd.Flags().StringVar(&dir, "dir", ".", "directory to write to")

@@ -87,7 +87,7 @@ func (a *application) write(dir string) (keys []cli.GeneratedKey, ids []string, 
 	}
 	files, keys := a.admins, []cli.GeneratedKey{}
 	if len(files) == 0 {
-		keys, err = cli.GenerateKeys(cli.NewKeyFile{Name: filepath.Join(dir, "keys", "admin-1"), Kind: profile.P256},
+		keys, err = cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "keys", "admin-1"), Kind: profile.P256},
 			cli.NewKeyFile{Name: filepath.Join(dir, "keys", "line"), Kind: profile.P256})
 		if err != nil {
 			return nil, nil, "", err

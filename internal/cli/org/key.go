@@ -15,11 +15,11 @@ func newKey() *cobra.Command {
 		Use:     "key",
 		Short:   "Generate keys and print public keys",
 		Example: "  quorate key new new-cells/admin-1",
-	}, newKeyNew(), newKeyPublic())
+	}, newKeyNew(), newKeyAdd(), newKeyPublic())
 }
 
 func newKeyNew() *cobra.Command {
-	var kind string
+	var kind, token string
 	cmd := &cobra.Command{
 		Use:   "new [--type p256|p384|ed25519|rsa3072] NAME",
 		Short: "Generate a key pair",
@@ -33,7 +33,7 @@ overwrites a file.`,
 			if err != nil {
 				return err
 			}
-			keys, err := cli.GenerateKeys(cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k})
+			keys, err := cli.GenerateKeys(token, cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k})
 			if err != nil {
 				return err
 			}
@@ -41,6 +41,27 @@ overwrites a file.`,
 		},
 	}
 	cmd.Flags().StringVar(&kind, "type", "p256", "p256, p384, ed25519 or rsa3072; a line key cannot be RSA")
+	cli.TokenFlag(cmd, &token)
+	cli.JSONFlag(cmd)
+	return cmd
+}
+
+func newKeyAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "add NAME URI",
+		Short: "Refer to a key in a hardware module or an SSH agent",
+		Long: `Write NAME.key, which holds only the URI of an existing key, and NAME.pub. Every command and setting that takes a key file
+accepts NAME.key. The URI starts with pkcs11:, or with ssh-agent: and a fingerprint from "ssh-add -l".`,
+		Example: "  quorate key add keys/cosigning 'ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent'",
+		Args:    cli.Args(cobra.ExactArgs(2)),
+		RunE: func(cmd *cobra.Command, a []string) error {
+			keys, err := cli.GenerateKeys("", cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), URI: cmp.Or(a[1], `""`)})
+			if err != nil {
+				return err
+			}
+			return report(cmd, keys[0], "%s  %s  key id %s", keys[0].Private, keys[0].Public, keys[0].ID)
+		},
+	}
 	cli.JSONFlag(cmd)
 	return cmd
 }
