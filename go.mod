@@ -113,7 +113,7 @@ require (
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/ebfe/scard v0.0.0-20230420082256-7db3f9b7c8a7
 	github.com/eclipse-keypont/crypto11/v2 v2.0.0 // indirect
-	github.com/eclipse-keypont/pkcs11-go v1.4.0 // indirect
+	github.com/eclipse-keypont/pkcs11-go v1.4.0
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/felixge/httpsnoop v1.1.0 // indirect
 	github.com/getsentry/sentry-go v0.27.0 // indirect

@@ -72,7 +72,10 @@ func (a SigAlg) Sign(key crypto.Signer, msg []byte) ([]byte, error) {
 	case s.identifier == "":
 		opts = &rsa.PSSOptions{SaltLength: rsa.PSSSaltLengthEqualsHash, Hash: s.hash}
 	}
-	return key.Sign(rand.Reader, s.input(msg), opts)
+	if s.family == familySM2 || s.hash == 0 {
+		return key.Sign(rand.Reader, msg, opts)
+	}
+	return crypto.SignMessage(key, rand.Reader, msg, opts) // An SSH agent must hash the message itself.
 }
 
 // Verify reports whether sig is a valid signature of msg. ECDSA and SM2 signatures are DER (RFC 3279 section 2.2.3). It

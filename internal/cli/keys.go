@@ -1,7 +1,8 @@
 package cli
 
 import (
-	"crypto/rand"
+	"crypto"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,15 +11,17 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/spf13/cobra"
 )
 
 // NewKeyFile describes a key to generate, as the files NAME.key and NAME.pub.
 type NewKeyFile struct {
-	Name string // the path without .key or .pub
-	Kind profile.KeyKind
-	URI  string // if set, NAME.key refers to this existing key, and none is generated
-	OrFile bool // the key goes into the file if a token cannot keep its algorithm
+	Name   string // the path without .key or .pub
+	Kind   profile.KeyKind
+	URI    string // if set, NAME.key refers to this existing key, and none is generated
+	OrFile bool   // the key goes into the file if a token cannot keep its algorithm
 }
 
 // A GeneratedKey is a key that [GenerateKeys] has written.

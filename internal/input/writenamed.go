@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/keystore"
 )
 
 // CheckNotPrivateKey returns an error if path is a private key file, so that a command does not overwrite it.

@@ -3,22 +3,18 @@
 package keystore_test
 
 import (
-	"crypto/x509"
+	"crypto"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger"
 )
 
 func TestSoftHSM(t *testing.T) {

@@ -108,7 +108,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	c.Mount(s.Env.Admin)
 	s.Go(c.Run)
 	s.Check("issuers", c.Check)
-	s.checkKey("ca-key", func() crypto.Signer {
+	s.checkKey("ca_signer", func() crypto.Signer {
 		if key, ok := c.State().Issuers[0].Key.(*countingSigner); ok {
 			return key.Signer
 		}

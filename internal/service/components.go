@@ -28,7 +28,7 @@ type namedComponent struct {
 // ca can use the CAs' keys.
 func components(ca *issuingCAs) []namedComponent {
 	subscribers, login := new(persons.Component), new(signin.Component)
-	issuing, identity := []string{"ledger", "database", "issuers", "service_key"}, []string{"ledger", "database", "persons"}
+	issuing, identity := []string{"ledger", "database", "issuers", "ca_signer", "service_key", "service_signer"}, []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},
 		{"crl", ca.mountCRLs, nil},

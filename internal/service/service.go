@@ -4,6 +4,7 @@ package service
 
 import (
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
 	"net/http"
@@ -115,7 +116,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	if env.ServiceKey, _, err = input.SignerOf(key, err); err != nil {
 		return fmt.Errorf("opening the service key: %w", err)
 	}
-	s.checkKey("service-key", func() crypto.Signer { return key })
+	s.checkKey("service_signer", func() crypto.Signer { return key })
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
 	policy, err := trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),

@@ -46,7 +46,7 @@ func TestService(t *testing.T) {
 			body        string
 		}{
 			{"GET", op.Env.HTTPURL + "/readyz", 200, `"ready":true`},
-			{"GET", op.Env.URL + "/readyz/acme", 200, `{"database":"ok","issuers":"ok","ledger":"ok","restore":"ok","service_key":"ok"}`},
+			{"GET", op.Env.URL + "/readyz/acme", 200, `{"ca_signer":"ok","database":"ok","issuers":"ok","ledger":"ok","restore":"ok","service_key":"ok","service_signer":"ok"}`},
 			{"GET", op.Env.URL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},

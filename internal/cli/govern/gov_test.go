@@ -52,7 +52,7 @@ func TestCommands(t *testing.T) {
 	}
 
 	// A voter sees the key ids that the applicant saw when it generated the keys.
-	keys, err := cli.GenerateKeys(cli.NewKeyFile{Name: filepath.Join(dir, "a"), Kind: profile.P256}, cli.NewKeyFile{Name: filepath.Join(dir, "b"), Kind: profile.Ed25519})
+	keys, err := cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "a"), Kind: profile.P256}, cli.NewKeyFile{Name: filepath.Join(dir, "b"), Kind: profile.Ed25519})
 	if err != nil {
 		t.Fatal(err)
 	}

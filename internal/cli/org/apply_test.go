@@ -14,7 +14,7 @@ func TestApplyPrintsAdminKeyIDs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys, err := cli.GenerateKeys(files...)
+	keys, err := cli.GenerateKeys("", files...)
 	if err != nil {
 		t.Fatal(err)
 	}

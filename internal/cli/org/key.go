@@ -1,6 +1,7 @@
 package org
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
