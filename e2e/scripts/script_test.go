@@ -325,7 +325,7 @@ func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
 		binary = ts.MkAbs(args[2])
 	}
 	cmd := exec.Command(binary, "node", "--config", args[1])
-	for _, name := range []string{"SOFTHSM2_CONF", "P11_KIT_SERVER_ADDRESS", "SSH_AUTH_SOCK"} {
+	for _, name := range []string{"SOFTHSM2_CONF", "SSH_AUTH_SOCK"} {
 		cmd.Env = append(cmd.Environ(), name+"="+ts.Getenv(name))
 	}
 	cmd.Dir = ts.MkAbs(".")

@@ -64,14 +64,14 @@ func testRemoteModule(t *testing.T, module string) {
 	}
 	stop := start()
 	var keys []crypto.Signer
-	for _, id := range []string{"01", "03"} {
+	for _, id := range []string{"01", "02"} { // Debian 12's p11-kit does not pass Ed25519 on.
 		key, err := keystore.Open("pkcs11:module-path=" + clients[0] + ";token=q;id=" + id + "?pin-value=s3cret")
 		check(t, err)
 		signsEverything(t, key)
 		keys = append(keys, key)
 	}
 	stop()
-	if _, err := keys[1].Sign(nil, []byte("message"), crypto.Hash(0)); !errors.Is(err, keystore.ErrUnavailable) {
+	if _, err := keys[0].Sign(nil, make([]byte, 32), crypto.SHA256); !errors.Is(err, keystore.ErrUnavailable) {
 		t.Errorf("signing without the module: %v", err)
 	}
 	start()
