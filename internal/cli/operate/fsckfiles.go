@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/keystore"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -188,6 +189,10 @@ func (f *DirectoryCheck) keys(want map[string][]byte, sets []*ledger.MemberSet) 
 		}
 		if info.Mode().Perm() != 0o600 {
 			f.differs(name, "has mode %04o, want 0600", info.Mode().Perm())
+		}
+		if keystore.Reference(path) != "" {
+			f.note(name, "refers to a key in a module or an agent, which was not checked")
+			continue
 		}
 		data, err := os.ReadFile(path)
 		if err != nil {
