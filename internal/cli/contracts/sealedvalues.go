@@ -103,16 +103,16 @@ they open the older values. Back the directory up after each rotation.`,
 
 func newSealedValue() *cobra.Command {
 	seal := &cobra.Command{
-		Use:   "seal --signer KEY --context TEXT --to ORG FILE",
+		Use:   "seal --signer KEY --purpose TEXT --to ORG FILE",
 		Short: "Encrypt a file to organisations, and deliver it through the ledger",
 		Long: `Encrypt a file of at most 4 MiB to your own organisation and to at most seven others, and store it on the ledger. The
 command prints the value's name, SENDER/COMMITMENT. The ciphertext cannot be erased, so the file must hold no personal data.`,
-		Example: "  quorate sealed-value seal --signer service.key --context offer/17 --to op-two offer.json",
+		Example: "  quorate sealed-value seal --signer service.key --purpose offer/17 --to op-two offer.json",
 		Args:    cobra.ExactArgs(1),
 	}
-	context := seal.Flags().String("context", "", "what the value is for; it is public, and a contract may prescribe it")
+	context := seal.Flags().String("purpose", "", "what the value is for; it is public, and a contract may prescribe it")
 	to := seal.Flags().StringSlice("to", nil, "an organisation that can open the value (repeatable)")
-	seal.MarkFlagRequired("context")
+	seal.MarkFlagRequired("purpose")
 	seal.MarkFlagRequired("to")
 	sealing(seal, func(s *session, c *sealedvalue.Client, args []string) error {
 		content, err := input.ReadSmall(args[0], sealedvalue.MaxContent)
