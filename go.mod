@@ -45,6 +45,11 @@ require github.com/emmansun/gmsm v0.44.1
 require github.com/pires/go-proxyproto v0.15.0
 
 require (
+	github.com/kylelemons/godebug v1.1.0 // indirect
+	github.com/standard-webhooks/standard-webhooks/libraries v1.3.0
+)
+
+require (
 	github.com/getkin/kin-openapi v0.154.0
 	github.com/go-openapi/jsonpointer v0.22.5 // indirect
 	github.com/go-openapi/swag/jsonname v0.25.5 // indirect

@@ -28,21 +28,32 @@ var phonePattern = regexp.MustCompile(`^\+[1-9][0-9]{6,14}$`)
 // so neither the response nor its timing can depend on whether the number belongs to a subscriber.
 func (p *Provider) target(number string) string { return keyedHash(p.targetKey, number) }
 
-// askPerson stores a session as waiting for the person's answer. The number is used only with methodPhone.
+// askPerson stores a session as waiting for the person's answer. The number is used only with methodPhone and
+// methodLink.
 func (p *Provider) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
 	now := p.cfg.Now()
 	s.Method, s.AskedAt, s.Offered, s.purgeAt = method, now, offered, now.Add(pageLifetime)
 	s.sender = cmp.Or(s.sender, "app:"+s.Ask.ClientID)
 	s.advance(stateWaiting, now.Add(answerLifetime))
-	if method == methodPhone {
+	switch method {
+	case methodPhone:
 		s.target = p.target(number)
+	case methodLink:
+		s.target, s.Deadline = p.target("link "+number), s.purgeAt
 	}
 	if method == methodPhone && s.Flow != flowCIBA {
 		var random [8]byte
 		rand.Read(random[:])
 		s.Code = fmt.Sprintf("%04d", binary.BigEndian.Uint64(random[:])%10_000)
 	}
-	return p.sessions.save(ctx, s)
+	err := p.announce(ctx, s, number)
+	if err == nil {
+		err = p.sessions.save(ctx, s)
+	}
+	if err == nil && method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
+		p.promptSIM(*s, number)
+	}
+	return err
 }
 
 // app returns the app of a session. Every page and every request to a phone takes its app from here.
@@ -186,7 +197,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 		return err
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)
-	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, now), Time: now.Unix()}
+	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, s.Flow, now), Time: now.Unix()}
 	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
 		return err
 	}
@@ -216,10 +227,12 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	return p.sessions.save(ctx, s)
 }
 
-func acrOf(key *person.Key, now time.Time) string {
+func acrOf(key *person.Key, f flow, now time.Time) string {
 	switch {
 	case key.CoolingOff(now):
 		return ACRCoolingOff
+	case key.Kind == login.Passkey && f == flowCIBA:
+		return ACRRemotePasskey
 	case key.Kind == login.Passkey:
 		return ACRPasskey
 	}

@@ -58,7 +58,7 @@ func (d *demand) accepts(acrs ...string) bool {
 
 // allows reports whether a method can lead to an acceptable acr.
 func (d *demand) allows(method string) bool {
-	if method == methodPasskey {
+	if method == methodPasskey || method == methodLink {
 		return d.accepts(ACRPasskey, ACRCoolingOff)
 	}
 	return d.accepts(ACRCard, ACRCoolingOff)

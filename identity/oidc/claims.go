@@ -29,9 +29,12 @@ const (
 	ACRCard       = "urn:quorate:acr:sim"         // the key on the person's eSIM
 	ACRPasskey    = "phr"                         // a passkey; "phishing-resistant" in OpenID Connect EAP ACR Values 1.0
 	ACRCoolingOff = "urn:quorate:acr:cooling-off" // a recent key of either kind that no earlier key endorsed
+
+	ACRRemotePasskey = "urn:quorate:acr:passkey" // a passkey that approved a CIBA request, which anyone could have caused
+	ACRNetwork       = "urn:quorate:acr:network" // an operator token; the person signed nothing
 )
 
-var acrValues = []string{ACRCard, ACRPasskey, ACRCoolingOff}
+var acrValues = []string{ACRCard, ACRPasskey, ACRRemotePasskey, ACRNetwork, ACRCoolingOff}
 
 const scopeOffline = "offline_access"
 
@@ -131,7 +134,9 @@ func pick(attributes map[string]any, released []string) map[string]any {
 // userinfo returns the claims of a userinfo response, apart from sub.
 func (r *release) userinfo() map[string]any {
 	claims := pick(r.Attributes, r.Claims)
-	claims["consent"], claims["key_changed_at"] = r.Consent, r.KeyChangedAt
+	if claims["key_changed_at"] = r.KeyChangedAt; r.ACR != ACRNetwork {
+		claims["consent"] = r.Consent
+	}
 	return claims
 }
 
@@ -169,6 +174,9 @@ func (p *Provider) approver(ctx context.Context, s *session) (*person.Person, *p
 		return nil, nil, err
 	}
 	key := who.Key(s.Local.KeyID)
+	if s.Method == methodToken { // The token stands for the SIM, until the number gets another.
+		key = &person.Key{Key: login.Key{Kind: login.Card}, AddedAt: who.SIMChangedAt}
+	}
 	if who.Status != login.Active || key == nil || key.AddedAt.Unix() > s.Local.Time { // A removed key may have been added again.
 		return nil, nil, reason.New(reason.LoginEnded, "")
 	}
@@ -183,9 +191,11 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	if err != nil {
 		return nil, err
 	}
-	receipt, err := p.cfg.Persons.Consent(ctx, s.DID, s.Local.ConsentID)
-	if err != nil {
-		return nil, err
+	receipt := new(login.Receipt)
+	if s.Method != methodToken {
+		if receipt, err = p.cfg.Persons.Consent(ctx, s.DID, s.Local.ConsentID); err != nil {
+			return nil, err
+		}
 	}
 	attributes := map[string]any{}
 	maps.Copy(attributes, who.Claims)

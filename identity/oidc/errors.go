@@ -35,6 +35,8 @@ func (pr *protocol) protocolError(err error) error {
 		return goidc.WrapError(goidc.ErrorCodeInvalidGrant, "", errors.Join(refused, goidc.ErrNotFound))
 	case reason.LoginFlood:
 		return goidc.WrapError(goidc.ErrorCodeSlowDown, "", refused).WithStatusCode(http.StatusTooManyRequests)
+	case reason.BadOperatorToken:
+		return goidc.WrapError(goidc.ErrorCodeUnknownUserID, "", refused)
 	case reason.LoginDenied:
 		return goidc.WrapError(goidc.ErrorCodeAccessDenied, "", refused)
 	case reason.ApprovalRequired, reason.WrongPerson:

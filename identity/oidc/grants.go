@@ -132,7 +132,7 @@ func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, e
 		}
 	}
 	g := pr.grant(ctx, s)
-	if !camara.VerifiesNumber(s.Scopes) {
+	if !camara.VerifiesNumber(s.Scopes) && s.Method != methodToken {
 		g.RefreshToken, _ = s.newToken()
 		g.RefreshToken += rand.Text()
 	}

@@ -114,7 +114,7 @@ func (w *world) operatorOn(name, database string) *operator {
 	vault := secretstest.Open(w.t, db)
 	addFirstKeys(ctx, db, vault, w.now())
 	o.Provider = must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: vault,
-		Ledger:  ledger,
+		Ledger: ledger, Phones: Phones{App: true},
 		Persons: must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})), Directory: w,
 		Sites: w.internet, AcceptUncheckedApps: w.internet == nil, Outbound: outbound.Loopback(), Now: w.now}))
 	o.current.Store(o.Provider)

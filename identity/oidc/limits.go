@@ -2,6 +2,9 @@ package oidc
 
 // A login is stored when the person chooses a method, which needs no credential. This file has the limits on logins
 // that nobody has approved. Each one counts for pageLifetime, or until it is approved.
+//
+// A number's allowance is divided, so that strangers cannot use it up. Each app has its own part, the browsers in which
+// the number has signed in share one, and all other browsers share another.
 
 import (
 	"context"
@@ -15,10 +18,11 @@ import (
 )
 
 const (
-	// maxUnapproved is how many requests a phone number receives from anyone. Beyond that, it receives one from each
-	// further sender, up to maxSenders in all. One sender therefore cannot lock a person out.
+	// maxUnapproved is how many requests a phone number receives from one sender.
 	maxUnapproved = 5
-	maxSenders    = 20
+	// maxStrangers is how many it receives from all addresses together, and maxLinks is the same for onboarding links.
+	maxStrangers = 40
+	maxLinks     = 20
 
 	// defaultPerAddress is the default of Config.MaxUnapproved.
 	defaultPerAddress = 200
@@ -36,6 +40,36 @@ const (
 
 // addressPrefix starts the sender of a request from a browser. Other senders have authenticated.
 const addressPrefix = "address:"
+
+// knownSender is the sender of a request from a browser in which the number has signed in before.
+const knownSender = "known"
+
+func (s *session) anonymous() bool { return strings.HasPrefix(s.sender, addressPrefix) }
+
+// knownMark returns the value of the cookie that makes a browser a knownSender for a number.
+func (p *Provider) knownMark(number string) string { return p.target("known " + number) }
+
+// rememberNumber gives that cookie to a browser whose request to a number has been approved.
+func (p *Provider) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
+	if s.State != stateApproved || s.Method != methodPhone {
+		return
+	}
+	if who, err := p.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
+		p.setCookie(w, p.siteCookie(knownCookie), p.knownMark(who.Phone), "/", 365*24*time.Hour)
+	}
+}
+
+// part returns the part of its number's allowance against which a request counts. It consists of the senders that match
+// a pattern. The sender's own requests count 1+weight times, so its share shrinks as the part fills.
+func (s *session) part() (pattern string, weight, size int) {
+	switch {
+	case !s.anonymous():
+		return s.sender, 0, maxUnapproved
+	case s.Method == methodLink: // Each link costs a message, so one address gets two.
+		return addressPrefix + "%", maxLinks/2 - 1, maxLinks
+	}
+	return addressPrefix + "%", maxStrangers/maxUnapproved - 1, maxStrangers
+}
 
 // senderOf returns the name under which a browser's requests count. The database does not get the address itself.
 func (p *Provider) senderOf(r *http.Request) string {
@@ -101,20 +135,21 @@ func (t *sessions) trim(ctx context.Context) error {
 // insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or
 // reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they hold for all instances.
 func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any) error {
-	query := insertSession + ` AND ((SELECT count(*) FROM oidc_sessions WHERE target = $3 AND purge_at > $8) <
-		CASE WHEN EXISTS (SELECT 1 FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' = $7)
-		THEN CAST($9 AS BIGINT) ELSE CAST($10 AS BIGINT) END)` // The concatenation keeps the lookup on the target's index.
+	// The concatenation keeps the lookup on the target's index.
+	query := insertSession + ` AND (SELECT count(*) + COALESCE(sum(CASE WHEN sender = $7 THEN CAST($10 AS BIGINT) END), 0)
+		FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' LIKE $9) < CAST($11 AS BIGINT)`
 	now := t.now().UnixMilli()
-	args := append(columns, now, maxUnapproved, maxSenders)
-	allowed, anonymous := 0, strings.HasPrefix(s.sender, addressPrefix)
+	pattern, weight, size := s.part()
+	args := append(columns, now, pattern, weight, size)
+	allowed, anonymous := 0, s.anonymous()
 	if anonymous {
 		var err error
 		if allowed, err = t.currentAllowance(ctx); err != nil {
 			return err
 		}
-		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $11`, append(args, allowed)
+		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`, append(args, allowed)
 	}
-	if stored, err := t.writer.Exec(ctx, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
+	if stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
 		return err
 	}
 	var exists bool

@@ -9,6 +9,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -43,14 +44,44 @@ func TestOneAddressCannotLockOthersOut(t *testing.T) {
 		alice.approve()
 		shop.claims(shop.redeem(b.result("code")))
 	}
-	for n := range byte(maxSenders) {
-		tabAt(10 + n).open(shop.authorizeURL("openid")).enter(aliceNumber)
-	}
-	if n := len(must(alice.Pending(t.Context()))); n != maxSenders {
-		t.Errorf("the phone has %d requests, want %d", n, maxSenders)
-	}
 	o.skip(pageLifetime)
 	flood(aliceNumber).shows(t, http.StatusOK, `id="code"`)
+}
+
+func TestStrangersCannotBlockANumber(t *testing.T) {
+	o, alice, bank := setup(t)
+	rival := o.register(Registration{Name: "Rival"})
+	own := tabAt(3).open(bank.authorizeURL("openid")).enter(aliceNumber)
+	alice.approve()
+	own.result("code")
+
+	addresses := byte(0)
+	for ; tabAt(10+addresses).open(o.cfg.Issuer+accountPath).enter(aliceNumber).status == http.StatusOK; addresses++ {
+		for tabAt(10+addresses).open(o.cfg.Issuer+accountPath).enter(aliceNumber).status == http.StatusOK {
+		}
+	}
+	if n := len(must(alice.Pending(t.Context()))); n != maxStrangers || addresses < 15 {
+		t.Errorf("%d addresses sent %d requests", addresses, n)
+	}
+	for range maxUnapproved {
+		has(t, rival.ask(aliceNumber, "openid"), "error", nil)
+	}
+	has(t, rival.ask(aliceNumber, "openid"), "error", "slow_down")
+
+	for range maxUnapproved - 1 { // The person may miss some requests.
+		has(t, bank.ask(aliceNumber, "openid"), "error", nil)
+	}
+	o.skip(time.Second)
+	bank.claims(bank.signIn(alice, aliceNumber, "openid"))
+	own.open(bank.authorizeURL("openid")+"&prompt=login").enter(aliceNumber).shows(t, http.StatusOK, `id="code"`)
+
+	// The mark of a known browser counts only for its own number.
+	for range maxUnapproved {
+		own.open(bank.authorizeURL("openid") + "&prompt=login").enter(bobNumber)
+	}
+	if list := must(o.sessions.sentTo(t.Context(), o.target(bobNumber))); len(list) == 0 || !list[0].anonymous() {
+		t.Error("a browser counts as known for another number")
+	}
 }
 
 func TestOnePersonCannotFloodTheTrail(t *testing.T) {

@@ -69,6 +69,7 @@ type Config struct {
 	Persons   *person.Service
 	Ledger    registry.Ledger
 	Directory Directory
+	Phones    Phones
 
 	// Brand is how the pages present the operator. The default name is the operator's short name.
 	Brand pages.Brand
@@ -109,6 +110,7 @@ type Provider struct {
 	keys      atomic.Pointer[keyRing]
 	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
 	sites     *site.Checker
+	prompts   *prompts
 }
 
 // New returns a provider. It needs only the database. The caller should also start Run.
@@ -120,12 +122,15 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if err != nil || originOf(u) != cfg.Issuer {
 		return nil, fmt.Errorf("the issuer %q must be https://HOST[:PORT] or http://localhost[:PORT]", cfg.Issuer)
 	}
+	if err := cfg.Phones.check(); err != nil {
+		return nil, err
+	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	cfg.Brand.Name = cmp.Or(cfg.Brand.Name, cfg.Ledger.Operator())
-	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https",
+	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https", prompts: newPrompts(),
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
 	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
@@ -175,6 +180,8 @@ func (p *Provider) routes() *http.ServeMux {
 	p.mountSignIn(browser)
 	p.mountAccount(browser)
 	p.mountLink(browser)
+	p.mountOnboarding(browser)
+	p.mountApproval(browser)
 	browser.Handle("GET "+logoutPath, p.page(p.logout))
 	browser.Handle("POST "+logoutPath+"/confirm", p.page(p.logout))
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
@@ -199,6 +206,8 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Run rotates the token keys, publishes them, checks the sites of apps and deletes what has expired, until ctx ends.
 func (p *Provider) Run(ctx context.Context) {
+	defer p.prompts.running.Wait()
+	defer p.prompts.stop()
 	var sites sync.WaitGroup // Slow sites must not delay the other work.
 	defer sites.Wait()
 	sites.Go(func() { daemon.Every(ctx, p.cfg.Logger, "check the sites of apps", time.Minute, p.sites.Maintain) })

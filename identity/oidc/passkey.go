@@ -65,7 +65,11 @@ type ceremonyResult struct {
 
 // next tells the script where to go.
 func (p *Provider) next(w http.ResponseWriter, s *session) error {
-	p.reply(w, map[string]string{"next": signInPath(s.id)}, nil)
+	path := signInPath(s.id)
+	if s.Flow == flowCIBA {
+		path = answeredPath
+	}
+	p.reply(w, map[string]string{"next": path}, nil)
 	return nil
 }
 
@@ -83,7 +87,13 @@ func (p *Provider) beginAssertion(w http.ResponseWriter, r *http.Request, s *ses
 	if err != nil {
 		return err
 	}
-	consent := request.Consent(nil)
+	var choice struct {
+		Declined []string `json:"declined"`
+	}
+	if err := readJSON(r, &choice); err != nil && r.ContentLength != 0 {
+		return err
+	}
+	consent := request.Consent(choice.Declined)
 	assertion, _, err := p.passkeys.BeginDiscoverableLogin(webauthn.WithChallenge(login.Challenge(request.ApprovalMessage(consent))))
 	if err != nil {
 		return err
@@ -113,6 +123,9 @@ func (p *Provider) finishAssertion(w http.ResponseWriter, r *http.Request, s *se
 	who, answer, err := p.verifyAssertion(r.Context(), result.Credential, request.ApprovalMessage(result.State))
 	if err != nil {
 		return err
+	}
+	if s.target != "" && s.target != p.target(who.Phone) {
+		return reason.New(reason.WrongPerson, "")
 	}
 	answer.Consent = result.State
 	if err := p.approve(r.Context(), s, request, who, answer); err != nil && s.State != stateDenied {

@@ -18,8 +18,6 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
-	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 const (
@@ -174,7 +172,7 @@ func (pr *protocol) tokenOptions() []provider.Option {
 		// The library would refuse a token that an app may not see, and so reveal that it is valid. See protocol.inspect.
 		provider.WithTokenIntrospection(func(context.Context, *goidc.Client, goidc.TokenInfo) bool { return true }),
 		provider.WithIDTokenLifetime(lifetime),
-		provider.WithACRs(ACRCard, ACRPasskey, ACRCoolingOff),
+		provider.WithACRs(ACRCard, ACRPasskey, ACRRemotePasskey, ACRNetwork, ACRCoolingOff),
 		// The subject of a grant is pairwise already.
 		provider.WithSubjectIdentifiers([]goidc.SubIdentifierType{goidc.SubIdentifierPairwise},
 			provider.WithPairwiseSubjectFunc(func(_ context.Context, sub string, _ *goidc.Client) string { return sub })),
@@ -288,31 +286,4 @@ func (pr *protocol) prepare(x *exchange) {
 	case grant != goidc.GrantClientCredentials:
 		form.Del("scope")
 	}
-}
-
-// beginCIBA sends a backchannel authentication request to the person's phone (CIBA Core 1.0, section 7).
-func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *goidc.Client) error {
-	x := exchangeOf(ctx)
-	a, err := pr.askOf(as, x.form, x.app)
-	if err == nil && !a.allows(methodPhone) {
-		err = reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant")
-	}
-	if err != nil {
-		return pr.protocolError(err)
-	}
-	number, ok := strings.CutPrefix(as.LoginHint, "tel:")
-	if !ok || !phonePattern.MatchString(number) {
-		return goidc.NewError(goidc.ErrorCodeInvalidRequest, "login_hint must be tel: and a number in E.164 form; encode + as %2B")
-	}
-	who, err := pr.cfg.Persons.ByPhone(ctx, number)
-	if is(err, reason.UnknownPerson, reason.RecordMismatch) || err == nil && (who.Status != login.Active || !who.HasCard()) {
-		return goidc.NewError("unknown_user_id", "the number is not an active subscriber of this operator with an eSIM key")
-	}
-	if err != nil {
-		return pr.protocolError(err)
-	}
-	s := pr.sessions.draft(flowCIBA, a)
-	as.AuthReqID, s.Secret = s.newToken()
-	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
-	return pr.protocolError(pr.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
 }

@@ -202,13 +202,15 @@ func TestFloodOfRequests(t *testing.T) {
 	for range 2 * maxUnapproved { // Approved requests do not count.
 		shop.claims(shop.signIn(alice, aliceNumber, "openid"))
 	}
-	newTab().open(shop.authorizeURL("openid")).enter(aliceNumber).submit("restart") // An abandoned one does.
+	for range maxUnapproved { // Abandoned ones do.
+		newTab().open(shop.authorizeURL("openid")).enter(aliceNumber).submit("restart")
+	}
 	var wg sync.WaitGroup
 	for range 3 * maxUnapproved {
 		wg.Go(func() { shop.ask(aliceNumber, "openid") })
 	}
 	wg.Wait()
-	if n := len(must(alice.Pending(t.Context()))); n != maxUnapproved-1 {
+	if n := len(must(alice.Pending(t.Context()))); n != maxUnapproved {
 		t.Errorf("the phone has %d requests", n)
 	}
 	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down", "error_description", "login-flood: "+reason.Of(reason.LoginFlood).Sentence)

@@ -49,6 +49,8 @@ const (
 	methodPhone   = "phone"
 	methodQR      = "qr"
 	methodPasskey = "passkey"
+	methodLink    = "link"  // an onboarding link, which leads to a passkey and a new session
+	methodToken   = "token" // an operator token, which needs no answer
 )
 
 // A session is one login. It holds secrets only as hashes, and neither attributes nor phone numbers.
@@ -60,6 +62,8 @@ type session struct {
 	purgeAt   time.Time
 	outcome   *audittrail.Event // for the audit trail, with the next save
 	companion *session          // a browser's session to store with the next save
+	event     func(*store.Tx)   // queues an event for the webhook when the session is first stored
+	language  string            // of the browser, for that event
 	authTime  int64             // as a visitor's home operator reported it
 
 	Flow     flow      `json:"flow"`
@@ -71,6 +75,8 @@ type session struct {
 	AskedAt time.Time `json:"asked_at,omitzero"`
 	Offered []string  `json:"offered,omitempty"` // the claims that remain after the consent screen
 	Code    string    `json:"code,omitempty"`    // the matching code
+	// ByPasskey is set if a passkey may approve a CIBA request.
+	ByPasskey bool `json:"by_passkey,omitempty"`
 
 	DID     string    `json:"did,omitempty"`
 	Subject string    `json:"subject,omitempty"` // the pairwise identifier

@@ -16,7 +16,7 @@ import (
 // Names of cookies.
 const (
 	browserCookie  = "quorate-login-"    // followed by a number; see cookie.go
-	hintCookie     = "quorate-hint"      // the app's login_hint, which stays out of the database
+	hintCookie     = "quorate-hint"      // the app's login_hint or the typed number, which stay out of the database
 	declinedCookie = "quorate-declined-" // followed by a client id: what the person declined last time
 )
 
@@ -56,13 +56,15 @@ func (p *Provider) page(h handler) http.Handler {
 		switch code {
 		case reason.LoginNotPending, reason.LoginExpired, reason.LoginEnded:
 			topic = "ended"
+		case reason.BadOnboardingLink:
+			status, topic = http.StatusForbidden, "bad-link"
 		case reason.AppUnproved:
 			status, topic = http.StatusForbidden, "unproved"
 		case reason.WrongBrowser:
 			status, topic = http.StatusForbidden, "wrong-browser"
 		case reason.KeyCoolingOff, reason.PersonKeyLimit:
 			status, topic = http.StatusForbidden, "not-allowed"
-		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable:
+		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable, reason.WebhookQueueFull:
 			status, topic = http.StatusServiceUnavailable, "unavailable"
 		}
 		p.pages.Render(w, r, status, pages.Message{Topic: topic, Detail: reason.Of(code).Slug})
@@ -131,19 +133,21 @@ func (p *Provider) showSignIn(w http.ResponseWriter, r *http.Request, s *session
 		return p.conclude(w, r, s)
 	}
 	if s.State == stateNew {
-		return p.showMethods(w, r, s, http.StatusOK, cookie(r, hintCookie), "")
+		return p.showMethods(w, r, s, http.StatusOK, entry{number: cookie(r, hintCookie)})
 	}
 	frame, err := p.frame(s)
 	if err != nil {
 		return err
 	}
-	p.pages.Render(w, r, http.StatusOK, pages.Waiting{Login: frame, Method: s.Method, Code: s.Code,
+	p.pages.Render(w, r, http.StatusOK, pages.Waiting{Login: frame, Method: s.Method, Code: s.Code, Phone: cookie(r, hintCookie),
+		App: p.cfg.Phones.App, SIM: p.cfg.Phones.SIM != nil,
 		Link: p.cfg.Issuer + phone.ScanPath + s.id, Expired: p.sessions.expired(s)})
 	return nil
 }
 
 // conclude delivers the result of an approved or denied session to the party that started it.
 func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) error {
+	p.rememberNumber(w, r, s)
 	switch {
 	case s.State == stateApproved && p.sessions.expired(s):
 		return reason.New(reason.LoginExpired, "")
@@ -158,13 +162,22 @@ func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) 
 	return nil
 }
 
-// showMethods shows the first page. The problem, if any, names a text of package pages.
-func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *session, status int, number, problem string) error {
+// An entry is the state of the form for a phone number.
+type entry struct {
+	setup   bool // the form asks for an onboarding link
+	number  string
+	problem string // names a text of package pages
+}
+
+// showMethods shows the first page, or the page for people without a passkey.
+func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *session, status int, e entry) error {
 	frame, err := p.frame(s)
 	if err != nil {
 		return err
 	}
-	page := pages.SignIn{Login: frame, Phone: number, Problem: problem, NoCard: !s.Ask.allows(methodPhone),
+	offers := func(method string) bool { return p.offers(method) && s.Ask.allows(method) }
+	page := pages.SignIn{Login: frame, Phone: e.number, Problem: e.problem, CountryCode: p.cfg.Phones.CountryCode,
+		ByPhone: offers(methodPhone), ByQR: offers(methodQR), ByLink: offers(methodLink), Setup: e.setup, Ready: r.URL.Query().Has("ready"),
 		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone)}
 	if s.Flow == flowCode {
 		others, _ := p.others() // The operator's own subscribers can sign in without the list.
@@ -181,31 +194,39 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 	if s.State != stateNew {
 		return p.moveOn(w, r, s)
 	}
-	method := r.PostFormValue("method")
-	number := strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(r.PostFormValue("phone"))
+	method, typed := r.PostFormValue("method"), r.PostFormValue("phone")
+	number := p.cfg.Phones.e164(typed)
+	refuse := func(status int, problem string) error {
+		return p.showMethods(w, r, s, status, entry{method == methodLink, typed, problem})
+	}
 	switch {
-	case method != methodPhone && method != methodQR && (method != methodPasskey || p.passkeys == nil):
+	case !p.offers(method):
 		return reason.New(reason.BadRequest, "")
 	case !s.Ask.allows(method):
 		return reason.New(reason.LoginTooWeak, "")
-	case method == methodPhone && !phonePattern.MatchString(number):
-		return p.showMethods(w, r, s, http.StatusBadRequest, r.PostFormValue("phone"), "bad-number")
+	case number == "" && (method == methodPhone || method == methodLink):
+		return refuse(http.StatusBadRequest, "bad-number")
 	}
-	asked := claimsOf(s.Ask.Scopes)
+	var asked []string
+	if method != methodLink {
+		asked = claimsOf(s.Ask.Scopes)
+	}
 	if len(asked) > 0 && r.PostFormValue("consent") == "" {
 		return p.showConsent(w, r, s, method, number)
 	}
 	offered := intersect(asked, r.PostForm["claim"])
-	s.sender = p.senderOf(r)
-	switch err := p.askPerson(r.Context(), s, method, number, offered); {
+	switch err := p.askFromBrowser(r, s, method, number, offered); {
 	case is(err, reason.LoginFlood):
-		return p.showMethods(w, r, s, http.StatusTooManyRequests, number, "flood")
+		return refuse(http.StatusTooManyRequests, "flood")
 	case is(err, reason.AddressFlood):
-		return p.showMethods(w, r, s, http.StatusTooManyRequests, number, "address-flood")
+		return refuse(http.StatusTooManyRequests, "address-flood")
 	case is(err, reason.LoginNotPending):
 		return p.moveOn(w, r, s)
 	case err != nil:
 		return err
+	}
+	if number != "" {
+		p.setCookie(w, hintCookie, number, signInPath(s.id), pageLifetime)
 	}
 	if declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) }); len(declined) > 0 {
 		p.setCookie(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/", phone.ConsentLifetime*time.Second)
@@ -216,20 +237,38 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 	return nil
 }
 
+// askFromBrowser is askPerson for a browser's request. It uses the allowance of known browsers first, if it may.
+func (p *Provider) askFromBrowser(r *http.Request, s *session, method, number string, offered []string) error {
+	s.language = p.pages.Language(r)
+	if (method == methodPhone || method == methodLink) && matches(digest(p.knownMark(number)), cookie(r, p.siteCookie(knownCookie))) {
+		s.sender = knownSender
+		if err := p.askPerson(r.Context(), s, method, number, offered); !is(err, reason.LoginFlood) {
+			return err
+		}
+	}
+	s.sender = p.senderOf(r)
+	return p.askPerson(r.Context(), s, method, number, offered)
+}
+
 // showConsent shows the consent screen. It comes before the signature, which must cover the person's choice.
 func (p *Provider) showConsent(w http.ResponseWriter, r *http.Request, s *session, method, number string) error {
 	frame, err := p.frame(s)
 	if err != nil {
 		return err
 	}
-	page := pages.Consent{Login: frame, Method: method, Phone: number, Purpose: purposeOf(s.Ask.Scopes),
-		Offline: slices.Contains(s.Ask.Scopes, scopeOffline)}
+	page := consentPage(r, s, frame)
+	page.Method, page.Phone = method, number
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+func consentPage(r *http.Request, s *session, frame pages.Login) pages.Consent {
+	page := pages.Consent{Login: frame, Purpose: purposeOf(s.Ask.Scopes), Offline: slices.Contains(s.Ask.Scopes, scopeOffline)}
 	declined := strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
 	for _, claim := range claimsOf(s.Ask.Scopes) {
 		page.Claims = append(page.Claims, pages.Claim{Name: claim, Checked: !slices.Contains(declined, claim)})
 	}
-	p.pages.Render(w, r, http.StatusOK, page)
-	return nil
+	return page
 }
 
 // restart replaces a waiting session by a new one. The old one keeps counting against its number's limit.

@@ -28,6 +28,7 @@ const (
 	sessionCookie = "session" // the secret of the browser's session; it ends when the browser closes
 	marksCookie   = "apps"    // a mark for each of the last maxMarks consents that were approved in this browser
 	bindingCookie = "browser" // a random value that ties logins to this browser; see Provider.bind
+	knownCookie   = "known"   // see Provider.knownMark
 	accountCookie = "account" // the secret of a visit to the account page
 )
 

@@ -29,6 +29,8 @@ type NewKey struct {
 	// Endorsement is an existing key's signature over login.EndorsementMessage with the person's current version.
 	// Without it, the new key starts a cooling-off period.
 	Endorsement *login.Endorsement `json:"endorsement,omitempty"`
+
+	trusted bool // the key needs neither an endorsement nor a cooling-off period; see Onboard
 }
 
 // key validates the request and returns the key that it adds.
@@ -66,6 +68,7 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 		return p, nil
 	case len(p.Keys) == login.MaxKeys:
 		return nil, reason.New(reason.PersonKeyLimit, "remove a key first")
+	case n.trusted:
 	case n.Endorsement == nil:
 		key.CoolingOffUntil = s.now().Add(s.cfg.CoolingOff).Unix()
 	default:
@@ -141,10 +144,18 @@ func (s *Service) replaceKeys(ctx context.Context, p *Person, keys []Key, action
 // publish makes next the person's record. The contract accepts only one of several concurrent versions.
 func (s *Service) publish(ctx context.Context, p *Person, next Record, action string) (*Person, error) {
 	next.Version = p.Version + 1
+	next.HadKey = p.HadKey || len(p.Keys)+len(next.Keys) > 0
 	change := keyChange(p.DID, action, next.Version)
+	notices, err := s.noticesOf(ctx, p, &next)
+	if err != nil {
+		return nil, err
+	}
 	var commitment []byte
-	err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) (err error) {
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) (err error) {
 		s.cfg.Trail.Record(tx, change)
+		for _, queue := range notices {
+			queue(tx)
+		}
 		commitment, err = storeRecord(ctx, tx, p.DID, next)
 		return err
 	})
@@ -158,6 +169,7 @@ func (s *Service) publish(ctx context.Context, p *Person, next Record, action st
 	} else if err != nil {
 		err = fmt.Errorf("publishing the commitment: %w", err)
 	}
+	s.settleNotices(ctx, notices, err)
 	change.Result = audittrail.ResultOf(err)
 	if err := cmp.Or(err, s.cfg.Trail.Write(ctx, change)); err != nil {
 		return nil, err

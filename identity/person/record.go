@@ -37,6 +37,7 @@ type Record struct {
 	Keys         []Key          `json:"keys"`                    // oldest first
 	KeyChangedAt time.Time      `json:"key_changed_at"`          // when a key was last added or removed
 	SIMChangedAt time.Time      `json:"sim_changed_at,omitzero"` // when the number last got a SIM; zero if unknown
+	HadKey       bool           `json:"had_key,omitempty"`       // set by every change while the person has a key
 	Link         *Link          `json:"link,omitempty"`
 	Porting      *Porting       `json:"porting,omitempty"` // the request that brought the person here
 }

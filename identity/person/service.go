@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -52,6 +53,7 @@ type Config struct {
 	// CoolingOff is how long a key that no existing key endorsed is less trusted. The default is DefaultCoolingOff.
 	CoolingOff time.Duration
 	Trail      *audittrail.Trail // records every change of a person's keys; may be nil
+	Webhook    *callout.Webhook  // announces every change of a person's keys; may be nil
 	Logger     *slog.Logger      // may be nil
 	Now        func() time.Time  // the default is time.Now
 }

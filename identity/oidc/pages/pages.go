@@ -45,8 +45,12 @@ type SignIn struct {
 	Problem   string   // "bad-number", "flood" (too many requests for the number), "address-flood" or empty
 	Operators []string // names of the operators to which a visiting subscriber can switch
 
-	WantsPasskey bool // the app prefers or demands a passkey
-	NoCard       bool // the app does not accept the eSIM
+	CountryCode string // of national numbers, or empty
+
+	WantsPasskey          bool // the app prefers or demands a passkey
+	ByPhone, ByQR, ByLink bool // the operator has set the method up, and the app accepts it
+	Setup                 bool // show the form that asks for an onboarding link
+	Ready                 bool // the person has just created a passkey
 }
 
 // Consent lets the person decline claims.
@@ -56,6 +60,12 @@ type Consent struct {
 	Purpose       string // a dpv: scope, or empty
 	Offline       bool   // the app asks for offline access
 	Claims        []Claim
+}
+
+// Approval shows an app's backchannel request, which the person approves with a passkey.
+type Approval struct {
+	Consent
+	Message string // the app's binding_message
 }
 
 // A Claim is one checkbox of the consent screen.
@@ -68,10 +78,12 @@ type Claim struct {
 // confirms on their phone, a QR code to scan, or a button for the passkey.
 type Waiting struct {
 	Login
-	Method  string // "phone", "qr" or "passkey"
-	Code    string
-	Link    string // the content of the QR code
-	Expired bool
+	Method   string // "phone", "qr", "passkey" or "link"
+	Phone    string // the number that was asked
+	App, SIM bool   // how the operator reaches the phone
+	Code     string
+	Link     string // the content of the QR code
+	Expired  bool
 }
 
 // Account lists a person's apps, consents and keys.
@@ -144,6 +156,7 @@ func (FormPost) template() string            { return "form-post" }
 func (Logout) template() string              { return "logout" }
 func (SignIn) template() string              { return "signin" }
 func (Consent) template() string             { return "consent" }
+func (Approval) template() string            { return "approval" }
 func (Waiting) template() string             { return "waiting" }
 func (Account) template() string             { return "account" }
 func (PasskeyRegistration) template() string { return "new-passkey" }

@@ -37,7 +37,7 @@ func TestRender(t *testing.T) {
 	} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/"+c.query, nil)
 		r.Header.Set("Accept-Language", c.header)
-		renderer.Render(w, r, http.StatusOK, SignIn{Login: Login{AppName: "<b>Shop"}})
+		renderer.Render(w, r, http.StatusOK, SignIn{Login: Login{AppName: "<b>Shop"}, ByPhone: true})
 		if body := w.Body.String(); !strings.Contains(body, c.want) || !strings.Contains(body, "&lt;b&gt;Shop") {
 			t.Errorf("%+v: got\n%s", c, body)
 		}

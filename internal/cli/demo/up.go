@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/operate"
 	"github.com/quorate-pki/quorate/internal/devnet"
 	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/devnet/platform"
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/node"
 )
@@ -36,7 +37,9 @@ services/ (docs/guides/operator/README.md). A service takes free ports on the fi
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
 in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
 also sets OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for each other operator. The file is
-removed when the command stops. The last line, "console URL", is the address of the web console.`,
+removed when the command stops. The last line, "console URL", is the address of the web console.
+
+QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and call-outs (docs/guides/operator/phones.md).`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -65,17 +68,25 @@ removed when the command stops. The last line, "console URL", is the address of 
 			if err != nil {
 				return err
 			}
+			double, err := platform.Start(dir)
+			if err != nil {
+				return errors.Join(err, server.StopAll(running))
+			}
 			var services []*operators.Operator
 			if !noServices {
-				services, err = operators.Start(cmd.Context(), dir, devnet.URLs(running), log)
+				services, err = operators.Start(cmd.Context(), dir, devnet.URLs(running), log, double.Connect)
 			}
 			if err == nil {
-				err = devnet.WriteEnv(dir, running, operators.Variables(services))
+				variables := operators.Variables(services)
+				if len(services) > 0 {
+					variables["QUORATE_PLATFORM"] = double.URL
+				}
+				err = devnet.WriteEnv(dir, running, variables)
 			}
 			if err == nil {
 				err = errors.Join(serve(cmd, dir, running), devnet.RemoveEnv(dir))
 			}
-			return errors.Join(err, operators.Stop(services), server.StopAll(running))
+			return errors.Join(err, operators.Stop(services), double.Stop(), server.StopAll(running))
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")

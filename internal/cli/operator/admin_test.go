@@ -171,7 +171,8 @@ func (a *adminTest) secondInstance() (*service.Config, string) {
 		a.expect("copying", os.WriteFile(cfg.Path(filepath.Base(file)), must(os.ReadFile(file)), 0o600), reason.Accepted)
 	}
 	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
-	login := signin.Settings{Endpoint: component.Endpoint{Listen: free[3], URL: "http://" + free[3]}, Issuer: a.OpOne.Issuer()}
+	login := signin.Settings{Endpoint: component.Endpoint{Listen: free[3], URL: "http://" + free[3]}, Issuer: a.OpOne.Issuer(),
+		PhoneApp: true}
 	cfg.Components = map[string]json.RawMessage{signin.Name: must(json.Marshal(login))}
 	s := must(service.Start(a.t.Context(), &cfg, daemon.Options{}))
 	a.t.Cleanup(func() { s.Stop() })

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/freeport"
@@ -194,7 +195,8 @@ func enableLogin(cfg *service.Config, reserved ports) error {
 	if cfg.Components == nil {
 		cfg.Components = map[string]json.RawMessage{}
 	}
-	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint, AcceptUncheckedApps: true})
+	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint, AcceptUncheckedApps: true, PhoneApp: true,
+		Dialling: oidc.Dialling{CountryCode: "86"}})
 	return err
 }
 

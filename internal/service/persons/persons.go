@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
@@ -26,12 +27,17 @@ type Component struct {
 	Service *person.Service
 	// Ledger has a verified copy of the identity contracts.
 	Ledger *registry.Connection
+	// Callouts signs the requests to the operator's own systems.
+	Callouts *callout.Client
+	// Webhook is nil unless the settings have its URL.
+	Webhook *callout.Webhook
 }
 
-// settings is the component's section in the configuration. The values are durations such as "72h".
+// settings is the component's section in the configuration. The first two values are durations such as "72h".
 type settings struct {
 	CoolingOff string `json:"cooling_off"`
 	MaxAge     string `json:"max_age"`
+	WebhookURL string `json:"webhook_url"`
 }
 
 // contracts names the contracts that the identity services read.
@@ -44,7 +50,7 @@ func contracts() []string {
 func Hook() mirror.Hook { return registry.Hook(contracts()) }
 
 // Mount is a component.Mount.
-func (c *Component) Mount(_ context.Context, env *component.Env) error {
+func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 	var s settings
 	if err := env.Decode(&s); err != nil {
 		return err
@@ -57,9 +63,12 @@ func (c *Component) Mount(_ context.Context, env *component.Env) error {
 	ledger := registry.New(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,
 		Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
 		Contracts: contracts(), Mirror: env.Mirror, MaxAge: maxAge, Now: env.Now})
+	if err := c.mountWebhook(ctx, env, s.WebhookURL); err != nil {
+		return err
+	}
 	consortium, _, _ := strings.Cut(env.Ledger.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
 	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: consortium, CoolingOff: coolingOff,
-		Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+		Trail: env.Trail, Webhook: c.Webhook, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

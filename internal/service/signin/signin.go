@@ -44,6 +44,13 @@ type Settings struct {
 	AcceptUncheckedApps bool `json:"accept_unchecked_apps,omitempty"`
 	// Brand is how the pages present the operator.
 	Brand pages.Brand `json:"brand,omitzero"`
+
+	// PhoneApp says that the operator has an app with which subscribers approve logins.
+	PhoneApp bool `json:"phone_app,omitempty"`
+	// SIMURL and TokenURL are the two call-outs of package callout. Either may be empty.
+	SIMURL   string `json:"sim_url,omitempty"`
+	TokenURL string `json:"token_url,omitempty"`
+	oidc.Dialling
 }
 
 // IssuerURL returns the OpenID Connect issuer.
@@ -72,10 +79,16 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		if s.Brand.Logo != "" {
 			s.Brand.Logo = env.Path(s.Brand.Logo)
 		}
+		sim, simErr := subscribers.Callouts.SIM(s.SIMURL)
+		tokens, tokenErr := subscribers.Callouts.Tokens(s.TokenURL)
+		if err := errors.Join(simErr, tokenErr); err != nil {
+			return input.Usage(err)
+		}
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			Brand: s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+			Phones: oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
+			Brand:  s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}

@@ -32,6 +32,9 @@ func columns() map[string]string {
 		"oidc_subjects.secret":        "did",
 
 		"scep_authorities.private_key": "serial",
+
+		"webhook_events.body":    "id",
+		"webhook_secrets.secret": "generation",
 	}
 }
 

@@ -25,7 +25,8 @@ async function poll(path) {
 // ceremony creates a passkey or signs with one. The kind is "create" or "get".
 async function ceremony(kind, url) {
   const link = location.hash.slice(1); // Only a passkey link has a fragment.
-  const { options, state } = await post(url + "/options", { link });
+  const declined = [...document.querySelectorAll("[name=claim]:not(:checked)")].map((box) => box.value);
+  const { options, state } = await post(url + "/options", { link, declined });
   options.challenge = decode(options.challenge);
   if (options.user) options.user.id = decode(options.user.id);
   for (const c of options.excludeCredentials ?? options.allowCredentials ?? []) c.id = decode(c.id);

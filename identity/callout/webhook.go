@@ -1,0 +1,263 @@
+package callout
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Types of events.
+const (
+	OnboardingLink = "onboarding.link"
+	LoginRequest   = "login.request"
+	KeyAdded       = "key.added"
+	KeyRemoved     = "key.removed"
+)
+
+// A Lane is a part of the queue with its own limit and its own sender, so that a flood in one does not delay the others.
+type Lane string
+
+// The lanes, by the party that caused an event.
+const (
+	Notices   Lane = "notices"   // a change of keys
+	Apps      Lane = "apps"      // an app, or a browser that the person has used before
+	Anonymous Lane = "anonymous" // anyone
+)
+
+const (
+	// MaxQueued is how many events wait in one lane. Each instance counts them once in each round of deliveries.
+	MaxQueued = 100_000
+
+	bodyColumn      = "webhook_events.body"
+	concurrency     = 32 // deliveries of one lane at one instance
+	deliveryTimeout = 10 * time.Second
+	lease           = 3 * deliveryTimeout // after which another instance repeats a delivery
+	holdTime        = 5 * time.Minute     // longer than a call to the ledger can remain undecided
+	longestPause    = 10 * time.Minute
+)
+
+// An Event tells the operator to deliver something to a subscriber.
+type Event struct {
+	Type      string    `json:"type"`
+	Timestamp time.Time `json:"timestamp"` // Prepare sets it
+	Data      Data      `json:"data"`
+}
+
+// Data is the content of an event. openapi.yaml says which fields each type has.
+type Data struct {
+	Phone     string    `json:"phone"`      // E.164
+	ExpiresAt time.Time `json:"expires_at"` // when the delivery is no longer attempted
+	URL       string    `json:"url,omitempty"`
+	Language  string    `json:"language,omitempty"`
+	Prompt
+
+	DID             string    `json:"did,omitempty"`
+	KeyID           string    `json:"key_id,omitempty"`
+	KeyKind         string    `json:"key_kind,omitempty"`
+	CoolingOffUntil time.Time `json:"cooling_off_until,omitzero"`
+}
+
+// A Webhook keeps events in the database until the operator has accepted them. It delivers each at least once.
+type Webhook struct {
+	endpoint
+	writer  *store.Writer
+	lanes   map[Lane]*backlog
+	expired *prometheus.CounterVec
+}
+
+// A backlog is the state of a lane when it was last counted.
+type backlog struct{ events, waitingMillis atomic.Int64 }
+
+// Webhook returns the webhook at a URL, or nil if the URL is empty. The caller should also start Run.
+func (c *Client) Webhook(url string) (*Webhook, error) {
+	if url == "" {
+		return nil, nil
+	}
+	e, err := c.endpoint("webhook", url)
+	w := &Webhook{endpoint: e, writer: store.NewWriter(c.cfg.DB), lanes: map[Lane]*backlog{Notices: {}, Apps: {}, Anonymous: {}},
+		expired: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_service_webhook_expired_total",
+			Help: "Events that expired before the webhook accepted them."}, []string{"lane"})}
+	for lane, b := range w.lanes {
+		w.expired.WithLabelValues(string(lane))
+		err = errors.Join(err, c.cfg.Metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "quorate_service_webhook_oldest_seconds", Help: "The age of the oldest event that waits for the webhook.",
+			ConstLabels: prometheus.Labels{"lane": string(lane)}}, func() float64 { return float64(b.waitingMillis.Load()) / 1000 })))
+	}
+	return w, errors.Join(err, c.cfg.Metrics.Register(w.expired))
+}
+
+// Quotas returns the use of each lane.
+func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
+	for lane, b := range w.lanes {
+		list = append(list, daemon.Quota{Kind: "webhook_queue", Name: string(lane), Used: uint64(b.events.Load()), Limit: MaxQueued})
+	}
+	return list
+}
+
+// Prepare returns an event's id, and the function that queues it in the caller's transaction. It fails with
+// reason.WebhookQueueFull.
+//
+// An event without a DID is queued only if its number belongs to an active subscriber, and the caller does not learn
+// whether it does. An event in the lane Notices is held until Settle is called.
+func (w *Webhook) Prepare(ctx context.Context, lane Lane, e Event) (id string, queue func(*store.Tx), err error) {
+	if w.lanes[lane].events.Load() >= MaxQueued {
+		return "", nil, reason.New(reason.WebhookQueueFull, "")
+	}
+	id, now := "msg_"+rand.Text(), w.cfg.Now()
+	e.Timestamp, e.Data.ExpiresAt = now.UTC().Truncate(time.Second), e.Data.ExpiresAt.UTC().Truncate(time.Second)
+	body, err := json.Marshal(e)
+	if err == nil {
+		body, err = w.cfg.Secrets.Encrypt(ctx, w.reads, bodyColumn, id, body)
+	}
+	held, due := 0, now
+	if lane == Notices {
+		held, due = 1, now.Add(holdTime)
+	}
+	owner, name := `did = $9`, e.Data.DID
+	if name == "" {
+		owner, name = `phone = $9 AND suspended = 0`, e.Data.Phone
+	}
+	return id, func(tx *store.Tx) {
+		tx.Change(`INSERT INTO webhook_events (id, lane, type, did, body, held, created_at, next_at, expires_at)
+			SELECT $1, $2, $3, did, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
+			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.ExpiresAt.UnixMilli(), name)
+	}, err
+}
+
+// Settle releases a held event if the change that it reports has happened, and otherwise deletes it.
+func (w *Webhook) Settle(ctx context.Context, id string, happened bool) (err error) {
+	if happened {
+		_, err = w.writer.Exec(ctx, `UPDATE webhook_events SET held = 0, next_at = $2 WHERE id = $1`, id, w.cfg.Now().UnixMilli())
+	} else {
+		_, err = w.writer.Exec(ctx, `DELETE FROM webhook_events WHERE id = $1`, id)
+	}
+	return err
+}
+
+// A Confirm function reports whether the change in a notice has happened. It decides about the notices that nobody has
+// settled, for example because an instance was killed.
+type Confirm func(context.Context, Event) (bool, error)
+
+// Run delivers events until ctx ends.
+func (w *Webhook) Run(ctx context.Context, log *slog.Logger, confirm Confirm) {
+	var lanes sync.WaitGroup
+	defer lanes.Wait()
+	for lane := range w.lanes {
+		lanes.Go(func() {
+			daemon.Every(ctx, log, "read the webhook's queue "+string(lane), 500*time.Millisecond,
+				func(ctx context.Context) error { return w.Deliver(ctx, lane, confirm) })
+		})
+	}
+}
+
+// A Delivery is an event in the queue, without its content.
+type Delivery struct {
+	ID          string    `json:"id"`
+	Type        string    `json:"type"`
+	DID         string    `json:"did"`
+	CreatedAt   time.Time `json:"created_at"`
+	Attempts    int64     `json:"attempts"`
+	NextAttempt time.Time `json:"next_attempt"`
+	LastError   string    `json:"last_error,omitempty"`
+
+	body      []byte
+	held      int64
+	expiresAt time.Time
+}
+
+const selectDeliveries = `SELECT id, type, did, created_at, attempts, next_at, last_error, body, held, expires_at FROM webhook_events WHERE `
+
+func (d *Delivery) columns() []any {
+	return []any{&d.ID, &d.Type, &d.DID, store.Millis(&d.CreatedAt), &d.Attempts, store.Millis(&d.NextAttempt), &d.LastError,
+		&d.body, &d.held, store.Millis(&d.expiresAt)}
+}
+
+// Deliveries returns the waiting events whose ids follow after.
+func (c *Client) Deliveries(ctx context.Context, after string, limit int) ([]Delivery, error) {
+	return store.Collect(ctx, c.reads, (*Delivery).columns, selectDeliveries+`id > $1 ORDER BY id LIMIT $2`, after, limit)
+}
+
+// Deliver makes one attempt for each event of a lane that is due. A refusal by the webhook is not an error.
+func (w *Webhook) Deliver(ctx context.Context, lane Lane, confirm Confirm) error {
+	var counted time.Time
+	for {
+		now := w.cfg.Now()
+		due, err := store.Collect(ctx, w.reads, (*Delivery).columns, selectDeliveries+`lane = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
+			string(lane), now.UnixMilli(), concurrency)
+		if err == nil && (now.Sub(counted) > time.Second || len(due) == 0 && !counted.IsZero()) {
+			counted, err = now, w.count(ctx, lane, now)
+		}
+		if err != nil || len(due) == 0 {
+			return err
+		}
+		errs := make([]error, len(due))
+		var attempts sync.WaitGroup
+		for i, d := range due {
+			attempts.Go(func() { errs[i] = w.attempt(ctx, lane, d, confirm) })
+		}
+		attempts.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+	}
+}
+
+func (w *Webhook) count(ctx context.Context, lane Lane, now time.Time) error {
+	var events, oldest int64
+	err := w.reads.QueryRowContext(ctx, `SELECT count(*), COALESCE(min(created_at), $2) FROM webhook_events WHERE lane = $1`,
+		string(lane), now.UnixMilli()).Scan(&events, &oldest)
+	if err == nil {
+		w.lanes[lane].events.Store(events)
+		w.lanes[lane].waitingMillis.Store(now.UnixMilli() - oldest)
+	}
+	return err
+}
+
+// attempt delivers an event, unless another instance has taken it. It records the outcome.
+func (w *Webhook) attempt(ctx context.Context, lane Lane, d Delivery, confirm Confirm) error {
+	taken, err := w.writer.Exec(ctx, `UPDATE webhook_events SET attempts = attempts + 1, next_at = $3 WHERE id = $1 AND attempts = $2`,
+		d.ID, d.Attempts, w.cfg.Now().Add(lease).UnixMilli())
+	if !taken || err != nil {
+		return err
+	}
+	if !w.cfg.Now().Before(d.expiresAt) {
+		w.expired.WithLabelValues(string(lane)).Inc()
+	} else if failure := w.send(ctx, d, confirm); failure != nil {
+		pause := min(2*time.Second<<min(d.Attempts, 10), longestPause)
+		_, err := w.writer.Exec(ctx, `UPDATE webhook_events SET next_at = $2, last_error = $3 WHERE id = $1`,
+			d.ID, w.cfg.Now().Add(pause).UnixMilli(), fmt.Sprintf("%.200s", failure))
+		return err
+	}
+	return w.Settle(ctx, d.ID, false)
+}
+
+func (w *Webhook) send(ctx context.Context, d Delivery, confirm Confirm) error {
+	ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
+	defer cancel()
+	body, err := w.cfg.Secrets.Decrypt(bodyColumn, d.ID, d.body)
+	if err != nil {
+		return err
+	}
+	if d.held != 0 {
+		var e Event
+		if err := json.Unmarshal(body, &e); err != nil {
+			return err
+		}
+		if happened, err := confirm(ctx, e); !happened || err != nil {
+			return err
+		}
+	}
+	return w.post(ctx, d.ID, body, func([]byte) error { return nil })
+}

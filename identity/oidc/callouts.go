@@ -1,0 +1,173 @@
+package oidc
+
+// This file reaches a person's phone through the operator's own systems.
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/callout"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Phones says how an operator reaches its subscribers. The pages offer only the methods that it sets up.
+type Phones struct {
+	App     bool             // the operator has an app that uses the API of package phone
+	SIM     *callout.SIM     // may be nil
+	Tokens  *callout.Tokens  // may be nil
+	Webhook *callout.Webhook // may be nil
+	Dialling
+}
+
+// offers reports whether the operator has set a method up.
+func (p *Provider) offers(method string) bool {
+	switch phones := p.cfg.Phones; method {
+	case methodPhone:
+		return phones.App || phones.SIM != nil
+	case methodQR:
+		return phones.App
+	case methodLink:
+		return p.passkeys != nil && phones.Webhook != nil
+	}
+	return method == methodPasskey && p.passkeys != nil
+}
+
+func promptOf(r *phone.Request) callout.Prompt {
+	return callout.Prompt{Kind: r.Kind, AppOrigin: r.Approval.AppOrigin, AppName: r.Approval.AppName, Message: r.Message,
+		Purpose: r.Purpose, Claims: r.Approval.Claims}
+}
+
+// announce makes the next save of a waiting session queue its event for the webhook, if it has one.
+func (p *Provider) announce(ctx context.Context, s *session, number string) (err error) {
+	e := callout.Event{Type: callout.LoginRequest, Data: callout.Data{Phone: number, ExpiresAt: s.Deadline, Language: s.language}}
+	switch {
+	case s.Method == methodLink:
+		e.Type, e.Data.URL = callout.OnboardingLink, p.onboardingURL(s, number)
+	case s.Method == methodPhone && p.cfg.Phones.Webhook != nil && (p.cfg.Phones.App || s.ByPasskey):
+		r, err := p.request(s)
+		if err != nil {
+			return err
+		}
+		if e.Data.Prompt = promptOf(r); s.ByPasskey {
+			e.Data.URL = p.cfg.Issuer + approvalPath + s.id
+		}
+	default:
+		return nil
+	}
+	lane := callout.Apps
+	if s.anonymous() {
+		lane = callout.Anonymous
+	}
+	_, s.event, err = p.cfg.Phones.Webhook.Prepare(ctx, lane, e)
+	if is(err, reason.WebhookQueueFull) && e.Data.URL == "" { // The app can fetch the request without the event.
+		return nil
+	}
+	return err
+}
+
+// maxPrompts is how many requests of anonymous browsers wait at the SIM platform, and how many others.
+const maxPrompts = 1000
+
+// prompts are the requests that wait at the SIM platform. When all slots are taken, the sender with the most gives one up.
+type prompts struct {
+	anonymous, others *share.Slots
+	running           sync.WaitGroup
+	ctx               context.Context // ends with Provider.Run
+	stop              context.CancelFunc
+}
+
+func newPrompts() *prompts {
+	slots := func() *share.Slots {
+		return share.NewSlots(maxPrompts, maxPrompts).WithEviction(time.Second, 5*time.Second)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	return &prompts{anonymous: slots(), others: slots(), ctx: ctx, stop: stop}
+}
+
+// promptSIM asks the SIM of a number to approve a stored session. It works in the background, so that the browser's
+// response is the same for every number.
+func (p *Provider) promptSIM(s session, number string) {
+	p.prompts.running.Go(func() {
+		err := p.askSIM(p.prompts.ctx, &s, number)
+		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak, reason.WrongPerson) {
+			p.cfg.Logger.Warn("cannot ask a SIM to approve a login", "error", err)
+		}
+	})
+}
+
+func (p *Provider) askSIM(ctx context.Context, s *session, number string) error {
+	who, err := p.cfg.Persons.ByPhone(ctx, number)
+	if err != nil || who.Status != login.Active || !who.HasCard() {
+		return err
+	}
+	r, err := p.request(s)
+	if err != nil {
+		return err
+	}
+	var keys []login.Key
+	for _, k := range who.Keys {
+		if k.Kind == login.Card {
+			keys = append(keys, k.Key)
+		}
+	}
+	consent := r.Consent(nil)
+	question := callout.SignRequest{Phone: number, ExpiresAt: s.Deadline.UTC().Truncate(time.Second), Prompt: promptOf(r)}
+	question.Code = s.Code
+	a, err := p.callSIM(ctx, s, question, r.ApprovalMessage(consent), keys)
+	switch {
+	case err == nil && a.Result == callout.Signed: // This checks the session and the person again.
+		_, err = p.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: s.Code, Consent: consent, KeyID: a.KeyID,
+			Signature: login.Signature{Value: a.Signature}})
+	case err == nil && a.Result == callout.Declined:
+		s.conclude(who.DID, "denied", "method="+s.Method)
+		err = p.deny(ctx, s)
+	case s.Flow == flowCIBA && !s.ByPasskey && !p.cfg.Phones.App:
+		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is enrolled.
+		s.Refusal = reason.CalloutFailed
+		_ = p.deny(ctx, s) // Otherwise the request expires.
+	}
+	return err
+}
+
+func (p *Provider) callSIM(ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key) (callout.SignAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Deadline.Sub(p.cfg.Now()))
+	defer cancel()
+	slots, sender := p.prompts.others, s.sender
+	if s.anonymous() {
+		slots = p.prompts.anonymous
+	} else if sender == knownSender {
+		sender = s.target
+	}
+	leave, err := slots.Occupy(ctx, sender, cancel)
+	if err != nil {
+		return callout.SignAnswer{}, err
+	}
+	defer leave()
+	return p.cfg.Phones.SIM.Sign(ctx, r, message, keys)
+}
+
+// tokenOwner returns the number of an operator token. Each token works once.
+func (p *Provider) tokenOwner(ctx context.Context, token, clientID, origin string) (string, error) {
+	if p.cfg.Phones.Tokens == nil || strings.TrimSpace(token) == "" || len(token) > 8<<10 {
+		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an entitlement server")
+	}
+	number, err := p.cfg.Phones.Tokens.Owner(ctx, callout.TokenRequest{Token: token, ClientID: clientID, AppOrigin: origin})
+	if is(err, reason.CalloutFailed) { // The cause may name internal hosts.
+		p.cfg.Logger.Warn("cannot check an operator token", "error", err)
+		err = reason.New(reason.CalloutFailed, "")
+	}
+	if err != nil {
+		return "", err
+	}
+	fresh, err := p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+		digest(tokenHint+token), p.cfg.Now().Add(24*time.Hour).UnixMilli())
+	if err == nil && !fresh {
+		err = reason.New(reason.BadOperatorToken, "")
+	}
+	return number, err
+}

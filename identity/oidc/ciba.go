@@ -1,0 +1,141 @@
+package oidc
+
+// This file starts logins over the back channel (CIBA Core 1.0), and serves the page on which a passkey approves one.
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/luikyv/go-oidc/pkg/goidc"
+
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+const (
+	tokenHint    = "operatortoken:" // starts a login_hint in the CAMARA security profile
+	approvalPath = "/approve/"      // followed by a session's id
+	answeredPath = "/answered"
+)
+
+// beginCIBA handles a backchannel authentication request (section 7).
+func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *goidc.Client) error {
+	x := exchangeOf(ctx)
+	a, err := pr.askOf(as, x.form, x.app)
+	if err == nil && !a.accepts(ACRCard, ACRRemotePasskey, ACRNetwork, ACRCoolingOff) {
+		err = reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant")
+	}
+	if err != nil {
+		return pr.protocolError(err)
+	}
+	number, byNumber := strings.CutPrefix(as.LoginHint, "tel:")
+	token, byToken := strings.CutPrefix(as.LoginHint, tokenHint)
+	if byToken {
+		if number, err = pr.tokenOwner(ctx, token, a.ClientID, x.app.Origin); err != nil {
+			return pr.protocolError(err)
+		}
+	} else if !byNumber || !phonePattern.MatchString(number) {
+		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
+	}
+	who, err := pr.cfg.Persons.ByPhone(ctx, number)
+	if is(err, reason.UnknownPerson, reason.RecordMismatch) || err == nil && who.Status != login.Active {
+		return errUnknownUser()
+	}
+	if err != nil {
+		return pr.protocolError(err)
+	}
+	s := pr.sessions.draft(flowCIBA, a)
+	as.AuthReqID, s.Secret = s.newToken()
+	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
+	if byToken && a.tokenSuffices() {
+		return pr.protocolError(pr.approveByToken(ctx, s, who))
+	}
+	s.ByPasskey = pr.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
+		slices.ContainsFunc(who.Keys, func(k person.Key) bool { return k.Kind == login.Passkey })
+	if !s.ByPasskey && !(who.HasCard() && pr.offers(methodPhone) && a.allows(methodPhone)) {
+		return errUnknownUser()
+	}
+	return pr.protocolError(pr.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
+}
+
+func errUnknownUser() error {
+	return goidc.NewError(goidc.ErrorCodeUnknownUserID, "the number has no active subscriber with a key that can approve this request")
+}
+
+// tokenSuffices reports whether an operator token answers a request without the person. The phone has asked the person
+// before it gave the app the token, but only about their number. Anything else needs their signature.
+func (a *ask) tokenSuffices() bool {
+	return subset(claimsOf(a.Scopes), []string{claimNumberCheck, claimSIMNumber}) && !slices.Contains(a.Scopes, scopeOffline) &&
+		!a.Fresh && a.accepts(ACRNetwork) && (len(a.Preferred) == 0 || slices.Contains(a.Preferred, ACRNetwork))
+}
+
+// approveByToken approves a new session on the operator's word. The login has neither a key nor a consent.
+func (p *Provider) approveByToken(ctx context.Context, s *session, who *person.Person) (err error) {
+	if err := p.sessions.countApproval(who.DID + " " + s.Ask.ClientID); err != nil {
+		return err
+	}
+	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
+		return err
+	}
+	now := p.cfg.Now()
+	if err := s.Ask.check(s.Subject, ACRNetwork, now.Unix()); err != nil {
+		return err
+	}
+	s.DID, s.Scopes, s.Method, s.AskedAt = who.DID, s.Ask.Scopes, methodToken, now
+	s.Local = &approval{ACR: ACRNetwork, Time: now.Unix(), Claims: claimsOf(s.Scopes)}
+	s.advance(stateApproved, now.Add(answerLifetime))
+	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+ACRNetwork)
+	return p.sessions.save(ctx, s)
+}
+
+// showApproval shows a backchannel request in any browser that has its link. The link is no credential: only a passkey
+// of the person who was asked can approve.
+func (p *Provider) showApproval(w http.ResponseWriter, r *http.Request, s *session) error {
+	request, err := p.request(s)
+	if err != nil {
+		return err
+	}
+	frame, err := p.frame(s)
+	if err != nil {
+		return err
+	}
+	frame.Path = approvalPath + s.id
+	page := pages.Approval{Consent: consentPage(r, s, frame), Message: request.Message}
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+func (p *Provider) mountApproval(mux *http.ServeMux) {
+	waiting := func(h func(http.ResponseWriter, *http.Request, *session) error) handler {
+		return func(w http.ResponseWriter, r *http.Request) error {
+			s, err := p.sessions.get(r.Context(), r.PathValue("id"))
+			if err != nil {
+				return err
+			}
+			if !s.ByPasskey || s.State != stateWaiting {
+				return reason.New(reason.LoginNotPending, "")
+			}
+			s.Method = methodPasskey
+			return h(w, r, s)
+		}
+	}
+	mux.Handle("GET "+approvalPath+"{id}", p.page(waiting(p.showApproval)))
+	mux.Handle("POST "+approvalPath+"{id}/passkey/options", p.script(waiting(p.beginAssertion)))
+	mux.Handle("POST "+approvalPath+"{id}/passkey", p.script(waiting(p.finishAssertion)))
+	mux.Handle("POST "+approvalPath+"{id}/cancel", p.page(waiting(func(w http.ResponseWriter, r *http.Request, s *session) error {
+		if err := p.deny(r.Context(), s); err != nil {
+			return err
+		}
+		http.Redirect(w, r, answeredPath, http.StatusSeeOther)
+		return nil
+	})))
+	mux.HandleFunc("GET "+answeredPath, func(w http.ResponseWriter, r *http.Request) {
+		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "answered"})
+	})
+}

@@ -1,0 +1,109 @@
+package oidc
+
+// This file lets a subscriber create a passkey in the middle of a login. The operator delivers a link to their number.
+// The link is a page of the login, so it works only in the browser that asked for it. Its token is a MAC, so nobody can
+// create one by changing the database.
+
+import (
+	"encoding/base64"
+	"net/http"
+	"strings"
+
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+func (p *Provider) mountOnboarding(mux *http.ServeMux) {
+	if !p.offers(methodLink) {
+		return
+	}
+	mux.Handle("GET /login/{id}/setup", p.page(p.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
+		if s.State != stateNew {
+			return p.moveOn(w, r, s)
+		}
+		return p.showMethods(w, r, s, http.StatusOK, entry{setup: true, number: cookie(r, hintCookie)})
+	})))
+	mux.Handle("GET /login/{id}/link", p.page(p.onLink(func(w http.ResponseWriter, r *http.Request, s *session) error {
+		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: r.URL.Path})
+		return nil
+	})))
+	mux.Handle("POST /login/{id}/link/options", p.script(p.onLink(p.beginOnboarding)))
+	mux.Handle("POST /login/{id}/link", p.script(p.onLink(p.finishOnboarding)))
+}
+
+// onboardingToken returns the token of a session's link. It starts with the number, which the database must not have.
+func (p *Provider) onboardingToken(s *session, number string) string {
+	mac := keyedHash(p.targetKey, "onboarding "+s.id+" "+number+" "+s.AskedAt.UTC().Format("20060102150405"))
+	return number[1:] + "-" + mac[:22]
+}
+
+func (p *Provider) onboardingURL(s *session, number string) string {
+	return p.cfg.Issuer + signInPath(s.id) + "/link#" + p.onboardingToken(s, number)
+}
+
+// onLink calls a handler with a session whose link is still valid.
+func (p *Provider) onLink(h func(http.ResponseWriter, *http.Request, *session) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		s, err := p.resume(r)
+		if is(err, reason.WrongBrowser, reason.LoginNotPending) ||
+			err == nil && (s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {
+			err = reason.New(reason.BadOnboardingLink, "")
+		}
+		if err != nil {
+			return err
+		}
+		return h(w, r, s)
+	}
+}
+
+// linkHolder reads the script's request, and returns the person who received its token.
+func (p *Provider) linkHolder(r *http.Request, s *session) (who *person.Person, in ceremonyResult, err error) {
+	if err := readJSON(r, &in); err != nil {
+		return nil, in, err
+	}
+	digits, _, _ := strings.Cut(in.Link, "-")
+	if !matches(digest(p.onboardingToken(s, "+"+digits)), in.Link) {
+		return nil, in, reason.New(reason.BadOnboardingLink, "")
+	}
+	who, err = p.cfg.Persons.Onboarding(r.Context(), "+"+digits, s.AskedAt)
+	return who, in, err
+}
+
+func (p *Provider) beginOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
+	who, in, err := p.linkHolder(r, s)
+	if err != nil {
+		return err
+	}
+	options, err := p.creationOptions(r.Context(), who)
+	if err != nil {
+		return err
+	}
+	options.Challenge = linkChallenge(in.Link)
+	p.reply(w, ceremony{Options: options}, nil)
+	return nil
+}
+
+// finishOnboarding adds the passkey, and continues the login in a new session.
+func (p *Provider) finishOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
+	who, in, err := p.linkHolder(r, s)
+	if err != nil {
+		return err
+	}
+	passkey, err := p.verifyRegistration(passkeyUser{Person: who}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	if err != nil {
+		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
+	}
+	if _, err := p.cfg.Persons.Onboard(r.Context(), who, passkey); err != nil {
+		return err
+	}
+	if err := p.sessions.delete(r.Context(), s); err != nil {
+		return err
+	}
+	next := p.sessions.draft(s.Flow, s.Ask)
+	if err := p.bind(w, r, next); err != nil {
+		return err
+	}
+	p.reply(w, map[string]string{"next": signInPath(next.id) + "?ready"}, nil)
+	return nil
+}

@@ -1,0 +1,64 @@
+package person
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/callout"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// noticeLifetime is how long the service tries to deliver a notice.
+const noticeLifetime = 7 * 24 * time.Hour
+
+// notices are the webhook's events for one change of a record. They are queued together with the new record, before the
+// ledger sees it, so that no interruption can leave a change of keys unannounced.
+type notices map[string]func(*store.Tx)
+
+// noticesOf prepares a notice for each key that next adds or removes. A full queue refuses a new key, but never keeps
+// a key from being removed.
+func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notices, error) {
+	var stored body // The caller may have changed p.
+	if err := json.Unmarshal(p.encoded, &stored); err != nil || s.cfg.Webhook == nil {
+		return nil, err
+	}
+	list := notices{}
+	for kind, change := range map[string][2]*Record{callout.KeyAdded: {next, &stored.Record}, callout.KeyRemoved: {&stored.Record, next}} {
+		for _, k := range change[0].Keys {
+			if change[1].Key(k.ID()) != nil {
+				continue
+			}
+			data := callout.Data{Phone: p.Phone, DID: p.DID, KeyID: k.ID(), KeyKind: k.Kind, ExpiresAt: s.now().Add(noticeLifetime)}
+			if k.CoolingOff(s.now()) {
+				data.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0).UTC()
+			}
+			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, callout.Event{Type: kind, Data: data})
+			if err == nil {
+				list[id] = queue
+			} else if kind == callout.KeyAdded || !is(err, reason.WebhookQueueFull) {
+				return nil, err
+			}
+		}
+	}
+	return list, nil
+}
+
+// settleNotices releases or deletes notices once the ledger has decided. Any others are left to ConfirmNotice.
+func (s *Service) settleNotices(ctx context.Context, list notices, outcome error) {
+	for id := range list {
+		if outcome == nil || is(outcome, reason.PersonChanged) {
+			_ = s.cfg.Webhook.Settle(context.WithoutCancel(ctx), id, outcome == nil) // ConfirmNotice makes up for a failure.
+		}
+	}
+}
+
+// ConfirmNotice is a callout.Confirm. It compares a notice with the person's current keys.
+func (s *Service) ConfirmNotice(ctx context.Context, e callout.Event) (bool, error) {
+	p, err := s.Get(ctx, e.Data.DID)
+	if is(err, reason.UnknownPerson) {
+		return false, nil
+	}
+	return err == nil && (p.Key(e.Data.KeyID) != nil) == (e.Type == callout.KeyAdded), err
+}
