@@ -153,6 +153,21 @@ groups:
         annotations:
           summary: "More than 10% of the requests for certificates fail at {{ $labels.instance }}"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateissuancefails
+      - alert: QuorateCalloutFails
+        expr: >-
+          sum without (result) (rate(quorate_service_callouts_total{result="failed"}[15m]))
+          > 0.25 * sum without (result) (rate(quorate_service_callouts_total[15m]))
+        for: 10m
+        annotations:
+          summary: "More than 25% of the requests of {{ $labels.instance }} to {{ $labels.callout }}_url fail"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratecalloutfails
+      - alert: QuorateWebhookBehind
+        expr: quorate_service_webhook_oldest_seconds > 900 or increase(quorate_service_webhook_expired_total[15m]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Events of {{ $labels.instance }} in the lane {{ $labels.lane }} do not reach the webhook"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratewebhookbehind
   - name: quorate-station
     rules:
       - alert: QuorateStationBacklog

@@ -27,6 +27,14 @@ func TestGettingStarted(t *testing.T) {
 	followPages(t, quickStart(t, page+".md", "# Getting started"), quickStart(t, page+".zh-CN.md", "# 入门"))
 }
 
+// TestPhonesGuide runs the guide's examples against the test double of quorate up.
+func TestPhonesGuide(t *testing.T) {
+	testtier.Peer(t, "curl")
+	testtier.Peer(t, "jq")
+	script := quickStart(t, "../../docs/guides/operator/phones.md", "## Try it")
+	followPages(t, script, script)
+}
+
 // followPages runs a page's script, and checks that the script of its translation is the same.
 func followPages(t *testing.T, script, chinese string) {
 	harness.Uses(t)
@@ -72,7 +80,7 @@ func quickStart(t *testing.T, file, heading string) string {
 			}
 		}
 	}
-	if !strings.Contains(script.String(), "quorate submit ") {
+	if !strings.Contains(script.String(), "quorate up ") {
 		t.Fatalf("%s has no quick start under %q", file, heading)
 	}
 	return script.String()

@@ -48,14 +48,20 @@ type Client struct {
 	cfg   Config
 	web   *http.Client
 	reads *store.Statements
-	calls *prometheus.CounterVec
+
+	calls, expired *prometheus.CounterVec
+	oldest         *prometheus.GaugeVec
 }
 
 // New returns a client. It creates the first secret if the database has none.
 func New(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, web: outbound.Named(), reads: store.NewStatements(cfg.DB),
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_service_callouts_total",
-			Help: "Requests to the operator's own systems."}, []string{"callout", "result"})}
+			Help: "Requests to the operator's own systems."}, []string{"callout", "result"}),
+		expired: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_service_webhook_expired_total",
+			Help: "Events that expired before the webhook accepted them."}, []string{"lane"}),
+		oldest: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_service_webhook_oldest_seconds",
+			Help: "The age of the oldest event that waits for the webhook."}, []string{"lane"})}
 	first, err := cfg.Secrets.Encrypt(ctx, cfg.DB, secretColumn, int64(1), newSecret())
 	if err == nil {
 		_, err = cfg.DB.ExecContext(ctx, `INSERT INTO webhook_secrets (generation, secret)
@@ -64,7 +70,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the webhook's secret: %w", err)
 	}
-	return c, cfg.Metrics.Register(c.calls)
+	return c, errors.Join(cfg.Metrics.Register(c.calls), cfg.Metrics.Register(c.expired), cfg.Metrics.Register(c.oldest))
 }
 
 func newSecret() []byte {

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
@@ -37,7 +35,7 @@ const (
 )
 
 const (
-	// MaxQueued is how many events wait in one lane. Each instance counts them once in each round of deliveries.
+	// MaxQueued is how many events wait in one lane. Each instance counts them between its deliveries.
 	MaxQueued = 100_000
 
 	bodyColumn      = "webhook_events.body"
@@ -72,13 +70,9 @@ type Data struct {
 // A Webhook keeps events in the database until the operator has accepted them. It delivers each at least once.
 type Webhook struct {
 	endpoint
-	writer  *store.Writer
-	lanes   map[Lane]*backlog
-	expired *prometheus.CounterVec
+	writer *store.Writer
+	queued map[Lane]*atomic.Int64 // when they were last counted
 }
-
-// A backlog is the state of a lane when it was last counted.
-type backlog struct{ events, waitingMillis atomic.Int64 }
 
 // Webhook returns the webhook at a URL, or nil if the URL is empty. The caller should also start Run.
 func (c *Client) Webhook(url string) (*Webhook, error) {
@@ -86,22 +80,17 @@ func (c *Client) Webhook(url string) (*Webhook, error) {
 		return nil, nil
 	}
 	e, err := c.endpoint("webhook", url)
-	w := &Webhook{endpoint: e, writer: store.NewWriter(c.cfg.DB), lanes: map[Lane]*backlog{Notices: {}, Apps: {}, Anonymous: {}},
-		expired: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_service_webhook_expired_total",
-			Help: "Events that expired before the webhook accepted them."}, []string{"lane"})}
-	for lane, b := range w.lanes {
-		w.expired.WithLabelValues(string(lane))
-		err = errors.Join(err, c.cfg.Metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "quorate_service_webhook_oldest_seconds", Help: "The age of the oldest event that waits for the webhook.",
-			ConstLabels: prometheus.Labels{"lane": string(lane)}}, func() float64 { return float64(b.waitingMillis.Load()) / 1000 })))
+	w := &Webhook{endpoint: e, writer: store.NewWriter(c.cfg.DB), queued: map[Lane]*atomic.Int64{Notices: {}, Apps: {}, Anonymous: {}}}
+	for lane := range w.queued {
+		c.expired.WithLabelValues(string(lane))
 	}
-	return w, errors.Join(err, c.cfg.Metrics.Register(w.expired))
+	return w, err
 }
 
 // Quotas returns the use of each lane.
 func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
-	for lane, b := range w.lanes {
-		list = append(list, daemon.Quota{Kind: "webhook_queue", Name: string(lane), Used: uint64(b.events.Load()), Limit: MaxQueued})
+	for lane, n := range w.queued {
+		list = append(list, daemon.Quota{Kind: "webhook_queue", Name: string(lane), Used: uint64(n.Load()), Limit: MaxQueued})
 	}
 	return list
 }
@@ -112,7 +101,7 @@ func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
 // An event without a DID is queued only if its number belongs to an active subscriber, and the caller does not learn
 // whether it does. An event in the lane Notices is held until Settle is called.
 func (w *Webhook) Prepare(ctx context.Context, lane Lane, e Event) (id string, queue func(*store.Tx), err error) {
-	if w.lanes[lane].events.Load() >= MaxQueued {
+	if w.queued[lane].Load() >= MaxQueued {
 		return "", nil, reason.New(reason.WebhookQueueFull, "")
 	}
 	id, now := "msg_"+rand.Text(), w.cfg.Now()
@@ -154,7 +143,7 @@ type Confirm func(context.Context, Event) (bool, error)
 func (w *Webhook) Run(ctx context.Context, log *slog.Logger, confirm Confirm) {
 	var lanes sync.WaitGroup
 	defer lanes.Wait()
-	for lane := range w.lanes {
+	for lane := range w.queued {
 		lanes.Go(func() {
 			daemon.Every(ctx, log, "read the webhook's queue "+string(lane), 500*time.Millisecond,
 				func(ctx context.Context) error { return w.Deliver(ctx, lane, confirm) })
@@ -219,8 +208,8 @@ func (w *Webhook) count(ctx context.Context, lane Lane, now time.Time) error {
 	err := w.reads.QueryRowContext(ctx, `SELECT count(*), COALESCE(min(created_at), $2) FROM webhook_events WHERE lane = $1`,
 		string(lane), now.UnixMilli()).Scan(&events, &oldest)
 	if err == nil {
-		w.lanes[lane].events.Store(events)
-		w.lanes[lane].waitingMillis.Store(now.UnixMilli() - oldest)
+		w.queued[lane].Store(events)
+		w.oldest.WithLabelValues(string(lane)).Set(now.Sub(time.UnixMilli(oldest)).Seconds())
 	}
 	return err
 }

@@ -162,10 +162,10 @@ func (r *rig) testLimit(t *testing.T) {
 		INSERT INTO webhook_events (id, lane, type, did, body, held, created_at, next_at, expires_at)
 		SELECT CAST(i AS TEXT), 'anonymous', '', 'did:alice', '', 0, 0, 9000000000000, 0 FROM n`))
 	must(0, w.Deliver(t.Context(), Anonymous, nil))
-	if b := w.lanes[Anonymous]; b.events.Load() != 3 || b.waitingMillis.Load() == 0 {
-		t.Errorf("the lane has %d events", b.events.Load())
+	if n := w.queued[Anonymous].Load(); n != 3 || testutil.ToFloat64(w.oldest.WithLabelValues(string(Anonymous))) < 1 {
+		t.Errorf("the lane has %d events", n)
 	}
-	w.lanes[Anonymous].events.Store(MaxQueued)
+	w.queued[Anonymous].Store(MaxQueued)
 	if code, _ := reason.CodeOf(r.queue(w, Anonymous)); code != reason.WebhookQueueFull || r.queue(w, Notices) != nil {
 		t.Errorf("a full lane gives %v, or blocks another", code)
 	}

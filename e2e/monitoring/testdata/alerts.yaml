@@ -133,6 +133,14 @@ tests:
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="good",result="failed"}', values: '0+5x40'}
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="bad",result="refused"}', values: '0x40'}
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="good",result="refused"}', values: '0+50x40'}
+      - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="bad",callout="sim",result="ok"}', values: '0+6x40'}
+      - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="bad",callout="sim",result="failed"}', values: '0+4x40'}
+      - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="good",callout="sim",result="ok"}', values: '0+9x40'}
+      - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="good",callout="sim",result="failed"}', values: '0+1x40'}
+      - {series: 'quorate_service_webhook_oldest_seconds{job="quorate-WebhookBehind",instance="bad",lane="notices"}', values: '0+60x40'}
+      - {series: 'quorate_service_webhook_oldest_seconds{job="quorate-WebhookBehind",instance="good",lane="notices"}', values: '30x40'}
+      - {series: 'quorate_service_webhook_expired_total{job="quorate-WebhookBehind",instance="bad",lane="apps"}', values: '0+1x40'}
+      - {series: 'quorate_service_webhook_expired_total{job="quorate-WebhookBehind",instance="good",lane="apps"}', values: '7x40'}
       - {series: 'quorate_audit_open_alarms{job="quorate-AuditAlarm",instance="bad"}', values: '1x40'}
       - {series: 'quorate_audit_open_alarms{job="quorate-AuditAlarm",instance="good"}', values: '0x40'}
       - {series: 'quorate_station_backlog_timestamp_seconds{job="quorate-StationBacklog",instance="bad"}', values: '-86400x40'}
@@ -228,6 +236,10 @@ tests:
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateIssuanceFails",alertstate="firing",job="quorate-IssuanceFails"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateCalloutFails",alertstate="firing",job="quorate-CalloutFails"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateWebhookBehind",alertstate="firing",job="quorate-WebhookBehind"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateStationBacklog",alertstate="firing",job="quorate-StationBacklog"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateStationRejects",alertstate="firing",job="quorate-StationRejects"})',

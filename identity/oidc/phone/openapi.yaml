@@ -17,8 +17,8 @@ info:
     | approval | `quorate/person/approval/1` | issuer, client_id, app_origin, app_name, request_id, nonce, scopes, claims, expiry, consent |
 
     For a request of the kind sign-in, the app creates a Consent. The approval then has the consent's claims and its
-    commitment. For a request with new_key, the app signs an endorsement instead of the approval. The package
-    verify/login defines both: see Consent.Commitment and EndorsementMessage.
+    commitment. For a request with new_key, the app signs an endorsement instead of the approval. The
+    section "Formats" of docs/guides/operator/persons.md defines both.
 paths:
   /phone/requests:
     post:
