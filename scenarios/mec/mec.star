@@ -385,6 +385,15 @@ def test_cancelling_is_not_free(t):
     t.refused(NOT_OFFERED, "book", bob, hours(t, bob, 1, 3))
     t.call("admit", admin, handover)
 
+def test_a_full_bay_can_be_closed(t):
+    admin, sensor, _, ann, _ = prepare(t)
+    t.put("points/balance/" + ann.key.hex(), 40000)
+    ids = [t.call("book", ann, hours(t, ann, i + 1, i + 2)) for i in range(MAX_OPEN)]
+    for status in ["Present", "Unoccupied"]:
+        t.call("sense", sensor, bay = "1", status = status)
+        t.advance(3 * DAY)
+    t.equal(t.call("close", admin, booking = ids[-1]), "refund")
+
 def test_computing(t):
     admin, _, _, ann, _ = prepare(t)
     phone, shop = t.device("op"), t.appoint(t.service_key("shop"), "op", "merchant")

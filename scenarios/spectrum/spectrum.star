@@ -373,5 +373,6 @@ def test_full_lists_fit_in_a_call(t):
     t.put("current/leases/L", [["%032d" % i, [3620, 3640], hours(i, i + 1), "%032d" % i] for i in range(MAX_CURRENT - 1)])
     t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3640], window = hours(200, 201))
     t.refused(TOO_MANY, "lease", b, id = "2", offer = "O", mhz = [3620, 3640], window = hours(201, 202))
+    t.call("end", t.service_key("a", "trader"), lease = "1")
     t.put("current/licences/37", [["%032d" % i, [3700, 3800], [0, 1 << 26], [1 << 26, 1 << 27], hours(0, 9)] for i in range(MAX_CURRENT - 1)])
     t.call("licence", regulator, dict(terms, mhz = [3700, 3800]), id = "M")
