@@ -1,14 +1,17 @@
 """Records who may enter a tower company's equipment rooms, and who did.
 
 A lock recognises people itself, and reports only their pseudonyms. No face or fingerprint reaches the ledger.
+A lease's address, rent and conditions are a sealed value that only the tower company and the tenant can open.
 
 Roles:
   administrator  grants leases and permits; appointed by the tower company that the parameter names
+  tenant         accepts and ends an operator's leases; appointed by that operator
   person         a pseudonym; appointed by the person's operator
 A lease appoints the room's lock.
 """
 
-load("lib.star", "BAD_FORMAT", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "contains", "inside", "require_role")
+load("lib.star", "BAD_FORMAT", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "NOT_SEALED")
+load("lib.star", "contains", "inside", "require_role", "require_sealed", "signers_with")
 
 PARAMETERS = parameters(tower = str)
 
@@ -20,6 +23,7 @@ BAD_LOCK = 5
 NOT_AN_OPERATOR = 6
 NOT_A_PERSON = 7
 TOO_MANY = 8
+WRONG_STATE = 9
 
 MAX_PERMITS = 100  # that one person has for one room and that have not ended
 MAX_INSIDE = 200
@@ -42,30 +46,79 @@ def permits_key(room, person):
 def pass_key(room, number):
     return "pass/%s/%010d" % (room, number)
 
-def lease(id, room, lock, operator, start, end):
-    """Lets a room to an operator for a term. The administrator signs.
+def find_lease(lease):
+    return require(state.get("lease/" + lease), UNKNOWN_LEASE, "there is no such lease")
 
-    Several operators may share a room. `lock` is a device's key id, and replaces the lock of the room's earlier leases.
-    """
+def sides(record):
+    """Returns whether the tower company and whether the tenant have signed. It refuses if neither has."""
+    tower, tenant = signers_with("administrator", PARAMETERS.tower), signers_with("tenant", record["operator"])
+    require(tower or tenant, MISSING_ROLE, "the administrator or the tenant must sign")
+    return bool(tower), bool(tenant)
+
+def set_lock(room, lock):
+    """Makes the device with this key id the only lock of a room. The administrator signs."""
     require_role("administrator", by = PARAMETERS.tower)
-    for name in [id, room]:
-        require(name and len(name) <= 40 and "/" not in name, BAD_FORMAT, "id and room: want 1 to 40 bytes without a slash")
-    require(start < end, BAD_FORMAT, "start must be before end")
-    require(not state.get("lease/" + id), LEASE_EXISTS, "a lease has this id already")
-    require(is_operator(operator), NOT_AN_OPERATOR, "the tenant is not an active operator")
+    require(room and len(room) <= 40 and "/" not in room, BAD_FORMAT, "room: want 1 to 40 bytes without a slash")
     device = pki.device(lock)
     require(device and device.good, BAD_LOCK, "the lock is not a device in good standing")
-    record = state.get("room/" + room, {"passes": 0})
-    record["lock"] = device.id
-    state.put("room/" + room, record)
-    state.put("lease/" + id, {"room": room, "lock": lock, "operator": operator, "term": [start, end]})
+    state.put("room/" + room, dict(state.get("room/" + room, {"passes": 0}), lock = device.id))
 
-command(lease, id = str, room = str, lock = bytes, operator = str, start = int, end = int)
+command("lock", set_lock, room = str, lock = bytes)
+
+def lease(id, room, lock, operator, start, end, terms, notice = 30 * DAY):
+    """Offers a room to an operator for a term, which either side can shorten with a notice. The administrator signs.
+
+    `terms` is the commitment of a value that the tower company has sealed to the operator, in the context rooms/ID.
+    Several operators may share a room. `lock` is a device's key id, and replaces the lock of the room's earlier leases.
+    """
+    set_lock(room, lock)
+    require(id and len(id) <= 40 and "/" not in id, BAD_FORMAT, "id: want 1 to 40 bytes without a slash")
+    require(start < end and notice > 0, BAD_FORMAT, "start must be before end, and the notice must be positive")
+    require(not state.get("lease/" + id), LEASE_EXISTS, "a lease has this id already")
+    require(is_operator(operator), NOT_AN_OPERATOR, "the tenant is not an active operator")
+    require_sealed(terms, PARAMETERS.tower, "rooms/" + id, [operator])
+    state.put("lease/" + id, {"id": id, "room": room, "operator": operator, "term": [start, end], "terms": terms, "notice": notice,
+                              "accepted": False})
+
+command(lease, id = str, room = str, lock = bytes, operator = str, start = int, end = int, terms = bytes, notice = int)
+
+def accept(lease):
+    """Accepts a lease and its sealed terms. The tenant signs."""
+    record = find_lease(lease)
+    require_role("tenant", by = record["operator"])
+    require(not record["accepted"] and max(now(), record["term"][0]) < record["term"][1], WRONG_STATE, "the lease is not on offer")
+    state.put("lease/" + lease, dict(record, accepted = True))
+
+command(accept, lease = str)
+
+def end_lease(lease):
+    """Shortens a lease, and returns its new end. The administrator or the tenant signs.
+
+    The notice counts from now, or from the start if that is later. It does not apply if both sides sign. A lease that
+    was not accepted becomes empty.
+    """
+    record = find_lease(lease)
+    start, end = record["term"]
+    notice = 0 if all(sides(record)) else record["notice"]
+    new_end = max(now(), start) + notice if record["accepted"] else start
+    require(new_end < end, WRONG_STATE, "the lease ends by that time already")
+    state.put("lease/" + lease, dict(record, term = [start, new_end]))
+    emit("ended", lease = lease, at = new_end)
+    return new_end
+
+command("end", end_lease, lease = str)
+
+def leases():
+    """Lists all leases."""
+    return state.page("lease/")
+
+paged_query(leases)
 
 def permit(lease, person, operator, start, end):
     """Lets a pseudonym, which the operator appointed, enter during a window within a lease. The administrator signs."""
     require_role("administrator", by = PARAMETERS.tower)
-    record = require(state.get("lease/" + lease), UNKNOWN_LEASE, "there is no such lease")
+    record = find_lease(lease)
+    require(record["accepted"], WRONG_STATE, "the tenant has not accepted the lease")
     require(start < end, BAD_FORMAT, "start must be before end")
     require(inside([start, end], record["term"]), OUTSIDE_LEASE, "the window is not within the lease")
     key = permits_key(record["room"], person)
@@ -76,21 +129,34 @@ def permit(lease, person, operator, start, end):
 
 command(permit, lease = str, person = bytes, operator = str, start = int, end = int)
 
+def withdraw(lease, person):
+    """Withdraws a person's permits under a lease. The administrator or the tenant signs."""
+    record = find_lease(lease)
+    sides(record)
+    key = permits_key(record["room"], person)
+    permits = state.get(key, [])
+    require(lease in [p["lease"] for p in permits], WRONG_STATE, "the person has no permit under this lease")
+    state.put(key, [p for p in permits if p["lease"] != lease] or None)
+
+command(withdraw, lease = str, person = bytes)
+
 def may_open(room, person):
-    """Reports whether a person has a live permit for a room, and is still appointed by the same operator as when it was given."""
+    """Reports whether a person has a live permit under a running lease of a room, and is still appointed by the same operator."""
     find(room)
-    live = {p["operator"]: True for p in state.get(permits_key(room, person), []) if contains(p["window"], now())}
-    return any([vouches_for(operator, person) for operator in live])
+    live = {(p["lease"], p["operator"]): True for p in state.get(permits_key(room, person), []) if contains(p["window"], now())}
+    return any([now() < find_lease(lease)["term"][1] and vouches_for(operator, person) for lease, operator in live])
 
 query(may_open, room = str, person = bytes)
 
 def pass_door(room, person, direction):
     """Records that a person goes "in" or "out" now, and returns whether that is a violation. The room's lock signs.
 
-    An entry without a live permit is not refused, because it has happened. It is recorded as a violation.
+    An entry without a live permit is not refused, because it has happened. It is recorded as a violation. The
+    administrator can record an exit that the lock missed.
     """
     record = find(room)
-    require(any([s.device and s.device.id == record["lock"] for s in signers()]), MISSING_ROLE, "the room's lock must sign")
+    by_lock = any([s.device and s.device.id == record["lock"] for s in signers()])
+    require(by_lock or (direction == "out" and signers_with("administrator", PARAMETERS.tower)), MISSING_ROLE, "the room's lock must sign")
     require(direction in ("in", "out"), BAD_FORMAT, 'direction: want "in" or "out"')
     violation = not may_open(room, person) and direction == "in"
     present = [p for p in present_after(room, record["passes"]) if p != person]
@@ -99,7 +165,7 @@ def pass_door(room, person, direction):
         present.append(person)
     record["passes"] += 1
     state.put("room/" + room, record)
-    entry = {"person": person, "direction": direction, "time": now(), "violation": violation, "inside": present}
+    entry = {"person": person, "direction": direction, "time": now(), "violation": violation, "inside": present, "by_lock": by_lock}
     state.put(pass_key(room, record["passes"]), entry)
     if violation:
         emit("violation", room = room, person = person)
@@ -127,13 +193,40 @@ query("inside", who_was_inside, room = str, time = int)
 
 # Tests
 
+def offer(t, admin, lock, id, start):
+    """Offers the room r to op-one for a day, with a notice of an hour. It returns the arguments."""
+    value = {"delivered": 0, "context": "rooms/" + id, "recipients": [{"organisation": "op-one"}]}
+    t.put("value/towers/" + sha256(id).hex(), value, contract = "sealed-values")
+    lease = {"id": id, "room": "r", "lock": lock.key, "operator": "op-one", "start": start, "end": start + DAY, "terms": sha256(id)}
+    t.call("lease", admin, lease, notice = HOUR)
+    return lease
+
 def let(t):
     """Returns the administrator, the lock and a person. The lease L-1 of the room r runs for a day from now."""
     t.deploy(tower = "towers")
     t.organisation("op-one", "operator")
     admin, lock = t.service_key("towers", "administrator"), t.device("towers")
-    t.call("lease", admin, id = "L-1", room = "r", lock = lock.key, operator = "op-one", start = t.now(), end = t.now() + DAY)
+    offer(t, admin, lock, "L-1", t.now())
+    t.call("accept", t.service_key("op-one", "tenant"), lease = "L-1")
     return admin, lock, t.bare_key("op-one", "person")
+
+def test_either_side_ends_a_lease(t):
+    admin, lock, a = let(t)
+    tenant, later = t.service_key("op-one", "tenant"), t.now() + DAY
+    for id, accepted, signed, want in [("2", False, [admin], later), ("3", True, [tenant], later + HOUR), ("4", True, [admin, tenant], later)]:
+        offer(t, admin, lock, id, later)
+        t.refused(WRONG_STATE, "permit", admin, lease = id, person = a.key, operator = "op-one", start = later, end = later + 1)
+        t.refused(MISSING_ROLE, "accept", admin, lease = id)
+        if accepted:
+            t.call("accept", tenant, lease = id)
+        t.equal(t.call("end", lease = id, *signed), want)
+        t.refused(WRONG_STATE, "accept", tenant, lease = id)
+    t.call("permit", admin, lease = "L-1", person = a.key, operator = "op-one", start = t.now(), end = later)
+    t.refused(MISSING_ROLE, "end", t.service_key("rival", "tenant"), lease = "L-1")
+    t.call("end", admin, lease = "L-1")
+    for want in [True, False]:
+        t.equal(t.query("may_open", room = "r", person = a.key), want)
+        t.advance(HOUR)
 
 def test_who_was_inside(t):
     admin, lock, a = let(t)
@@ -161,6 +254,10 @@ def test_a_permit_ends_with_the_pseudonym(t):
     admin, _, a = let(t)
     window = {"lease": "L-1", "person": a.key, "operator": "op-one", "start": t.now(), "end": t.now() + DAY}
     t.call("permit", admin, window)
+    t.refused(MISSING_ROLE, "withdraw", a, lease = "L-1", person = a.key)
+    t.call("withdraw", t.service_key("op-one", "tenant"), lease = "L-1", person = a.key)
+    t.equal(t.query("may_open", room = "r", person = a.key), False)
+    t.call("permit", admin, window)
     t.dismiss(a, "person")
     t.equal(t.query("may_open", room = "r", person = a.key), False)
     t.refused(NOT_A_PERSON, "permit", admin, window)
@@ -175,10 +272,13 @@ def test_a_permit_stays_within_its_lease(t):
 
 def test_only_the_administrator_and_the_lock_sign(t):
     admin, lock, a = let(t)
-    other, term = t.service_key("op-one", "administrator"), {"start": t.now(), "end": t.now() + HOUR}
-    t.refused(MISSING_ROLE, "lease", other, term, id = "L-2", room = "r", lock = lock.key, operator = "op-one")
-    t.refused(LEASE_EXISTS, "lease", admin, term, id = "L-1", room = "r", lock = lock.key, operator = "op-one")
-    t.refused(BAD_LOCK, "lease", admin, term, id = "L-2", room = "r", lock = a.key, operator = "op-one")
-    t.refused(NOT_AN_OPERATOR, "lease", admin, term, id = "L-2", room = "r", lock = lock.key, operator = "towers")
-    t.refused(MISSING_ROLE, "permit", other, term, lease = "L-1", person = a.key, operator = "op-one")
-    t.refused(MISSING_ROLE, "pass", t.device("towers"), room = "r", person = a.key, direction = "in")
+    other, lease, door = t.service_key("op-one", "administrator"), offer(t, admin, lock, "L-2", t.now()), {"room": "r", "person": a.key}
+    t.refused(MISSING_ROLE, "lease", other, lease, id = "L-3")
+    t.refused(LEASE_EXISTS, "lease", admin, lease)
+    t.refused(BAD_LOCK, "lease", admin, lease, id = "L-3", lock = a.key)
+    t.refused(NOT_AN_OPERATOR, "lease", admin, lease, id = "L-3", operator = "towers")
+    t.refused(NOT_SEALED, "lease", admin, lease, id = "L-3")
+    t.refused(MISSING_ROLE, "permit", other, lease = "L-1", person = a.key, operator = "op-one", start = t.now(), end = t.now() + HOUR)
+    t.call("lock", admin, room = "r", lock = t.device("towers").key)
+    t.refused(MISSING_ROLE, "pass", admin, lock, door, direction = "in")
+    t.call("pass", admin, door, direction = "out")

@@ -112,6 +112,7 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	const tower, room = "op-two", "tower-4"
 	s.Deploy("rooms", roomsSource, scenarios.Args{"tower": tower})
 	s.Appoint(tower, "rooms", "administrator", "", s.ServiceKey(tower))
+	s.Appoint("op-one", "rooms", "tenant", "", s.ServiceKey("op-one"))
 	a, b := s.NewKey(), s.NewKey()
 	s.Appoint("op-one", "rooms", "person", "", a, b)
 	day := s.NextDay()
@@ -120,10 +121,18 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 		return call("rooms", "permit", scenarios.Args{"lease": "L-1", "person": s.KeyID(person), "operator": "op-one",
 			"start": at(9, 0).Unix(), "end": at(until, 0).Unix()})
 	}
-	lease := scenarios.Args{"id": "L-1", "room": room, "lock": s.KeyID(lock), "operator": "op-one", "start": day.Unix(), "end": at(24, 0).Unix()}
-	s.Submit(tower, call("rooms", "lease", lease), permit(a, 12), permit(b, 12))
+	document := []byte(`{"address": "4 Mast Lane", "rent": 9500}`)
+	terms := s.Seal(tower, "rooms/L-1", document, "op-one")
+	s.Submit(tower, call("rooms", "lease", scenarios.Args{"id": "L-1", "room": room, "lock": s.KeyID(lock), "operator": "op-one",
+		"start": day.Unix(), "end": at(24, 0).Unix(), "terms": terms}))
+	var leases []struct{ Terms scenarios.Hex }
+	s.Query("rooms", "leases", nil, &leases)
+	s.Equal("the terms", s.Open("op-one", tower, leases[0].Terms), document)
+	s.Call("op-one", "rooms", "accept", scenarios.Args{"lease": "L-1"})
+	s.Narrate("op-one is offered a room for a day. It opens the sealed address and rent from the ledger, and accepts.")
+	s.Submit(tower, permit(a, 12), permit(b, 12))
 	s.Refused(scenarios.Refusal(outsideLease), tower, permit(a, 25))
-	s.Narrate("op-one leases a room for a day. A and B get permits from 09:00 to 12:00. One beyond the lease is refused.")
+	s.Narrate("A and B get permits from 09:00 to 12:00. One beyond the lease is refused.")
 
 	pass := func(person crypto.Signer, direction string) scenarios.Call {
 		return call("rooms", "pass", scenarios.Args{"room": room, "person": s.KeyID(person), "direction": direction}, lock)
