@@ -18,7 +18,7 @@ import (
 // only the fields that are needed to issue and verify certificates and CRLs.
 func ParseIssuer(der []byte) (*x509.Certificate, error) {
 	const unrestricted = x509.KeyUsageCertSign | x509.KeyUsageCRLSign // applies to a CA without keyUsage
-	cert, stdErr := x509.ParseCertificate(der)
+	cert, stdErr := ParseCertificate(der)
 	if stdErr == nil && cert.IsCA {
 		cert.KeyUsage = cmp.Or(cert.KeyUsage, unrestricted)
 		return cert, nil
@@ -32,9 +32,7 @@ func ParseIssuer(der []byte) (*x509.Certificate, error) {
 		NotBefore: time.Unix(a.NotBefore, 0).UTC(), NotAfter: time.Unix(a.NotAfter, 0).UTC(),
 		Version: 3, IsCA: true, BasicConstraintsValid: true, MaxPathLen: a.PathLen, KeyUsage: cmp.Or(x509.KeyUsage(a.KeyUsage), unrestricted),
 	}
-	if cert.PublicKey, err = x509.ParsePKIXPublicKey(a.SPKI); err != nil {
-		return nil, err
-	}
+	cert.PublicKey = a.Key.Public()
 	switch cert.PublicKey.(type) {
 	case *rsa.PublicKey:
 		cert.PublicKeyAlgorithm = x509.RSA

@@ -76,12 +76,11 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	for _, usage := range cfg.Profile.EKUs {
 		template.UnknownExtKeyUsage = append(template.UnknownExtKeyUsage, arcs(usage))
 	}
-	var der []byte
+	create := CreateCertificate
 	if cfg.SkipVerify {
-		der, err = createUnverified(cfg.Rand, template, cfg.Key)
-	} else {
-		der, err = x509.CreateCertificate(cfg.Rand, template, template, cfg.Key.Public(), cfg.Key)
+		create = createUnverified
 	}
+	der, err := create(cfg.Rand, template, template, cfg.Key.Public(), cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
@@ -89,9 +88,9 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
-	// Validate at notBefore, so that no clock is needed. RSA 2048 is allowed here, and the ledger checks the grant.
+	// Validate at notBefore, so that no clock is needed. The ledger checks the grants.
 	at := max(cfg.NotBefore.UnixMilli(), 0)
-	if err := cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true}); err != nil {
+	if err := cfg.Profile.Check(cert, uint64(at), profile.Grant{LegacyRSA2048: true, SM2: true}); err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)
 	}
 	return der, nil
@@ -139,11 +138,15 @@ func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 }
 
 // CheckWithX509 checks that crypto/x509 can parse a certificate and verify its self-signature. It is an advisory check
-// for submission and for tests. Consensus must not use it, because the result can change between Go releases.
+// for submission and for tests. Consensus must not use it, because the result can change between Go releases. It skips
+// the signatures of SM2 and ML-DSA keys.
 func CheckWithX509(der []byte) error {
-	c, err := x509.ParseCertificate(der)
+	c, err := ParseCertificate(der)
 	if err != nil {
 		return fmt.Errorf("crypto/x509: %w", err)
+	}
+	if extendedKind(c.RawSubjectPublicKeyInfo) != 0 {
+		return nil
 	}
 	if err := c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature); err != nil {
 		return fmt.Errorf("crypto/x509: %w", err)

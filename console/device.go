@@ -186,6 +186,7 @@ func (r *request) deviceSummary(d *device) {
 	r.fact(s, "Published", date(newest.entry.Publication.Time))
 	r.fact(s, "Expires", date(time.Unix(expires, 0)))
 	r.fact(s, "Key", mono(hexOf(ledger.Sum(newest.SPKI))))
+	r.fact(s, "Algorithm", text(newest.Key.Kind.String()))
 	if r.channel.Main == nil { // Only the main channel has DIDs.
 		id := did.Device(r.channel.Consortium, r.orgName(d.Owner), serial)
 		if instance {

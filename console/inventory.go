@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -24,10 +25,11 @@ func InventoryPath(channel string) string { return Prefix + "/" + channel + inve
 
 // An Inventory is one page of a device list, newest first. A node reports it without proofs.
 type Inventory struct {
-	Devices []InventoryDevice `json:"devices"`
-	Total   int64             `json:"total"`          // devices that match, on all pages
-	Next    uint64            `json:"next,omitempty"` // the parameter "before" of the next page; absent on the last
-	Behind  uint64            `json:"behind"`         // final log entries that the list does not reflect yet
+	Devices    []InventoryDevice `json:"devices"`
+	Total      int64             `json:"total"`          // devices that match, on all pages
+	Algorithms map[string]int64  `json:"algorithms"`     // the same devices, counted by the algorithm of their keys
+	Next       uint64            `json:"next,omitempty"` // the parameter "before" of the next page; absent on the last
+	Behind     uint64            `json:"behind"`         // final log entries that the list does not reflect yet
 }
 
 // An InventoryDevice is a device in an Inventory.
@@ -36,6 +38,7 @@ type InventoryDevice struct {
 	Vendor    string       `json:"vendor"`
 	Holder    string       `json:"holder"`
 	Status    index.Status `json:"status"`
+	Algorithm string       `json:"algorithm"`       // of its current key, such as P-256
 	Batch     string       `json:"batch,omitempty"` // hexadecimal id
 	Published time.Time    `json:"published"`
 	Expires   time.Time    `json:"expires"`
@@ -70,6 +73,17 @@ func (r *request) filter() (f index.Filter) {
 	if f.Status != "" && !slices.Contains(index.Statuses(), f.Status) {
 		r.ok(reason.New(reason.BadFilter, "status %.40q is not one of %v", f.Status, index.Statuses()))
 	}
+	if name := values.Get("algorithm"); name != "" {
+		var names []string
+		for _, a := range profile.Algorithms() {
+			if names = append(names, a.Name); strings.EqualFold(name, a.Name) || name == a.Flag {
+				f.Key = a.Kind
+			}
+		}
+		if f.Key == 0 {
+			r.ok(reason.New(reason.BadFilter, "algorithm %.40q is not one of %v", name, names))
+		}
+	}
 	if batch := strings.TrimSpace(values.Get("batch")); batch != "" {
 		var err error
 		if f.Batch, err = ledger.ParseBatchID(batch); err != nil || f.Batch == (ledger.BatchID{}) {
@@ -100,9 +114,14 @@ func (r *request) inventoryJSON() (err error) {
 		return err
 	}
 	out := Inventory{Devices: []InventoryDevice{}, Total: page.Total, Next: page.Next, Behind: r.head.Size - min(page.Indexed, r.head.Size)}
+	out.Algorithms = map[string]int64{}
+	for _, k := range page.Keys {
+		out.Algorithms[k.Kind.String()] = k.Devices
+	}
 	for _, d := range page.Devices {
 		out.Devices = append(out.Devices, InventoryDevice{Serial: d.Serial, Vendor: r.orgName(d.Vendor), Holder: r.orgName(d.Holder),
-			Status: d.Status, Batch: batchText(d.Batch), Published: d.Published, Expires: d.Expires, LogIndex: d.Entry, Device: hexOf(d.Hash)})
+			Status: d.Status, Algorithm: d.Key.String(), Batch: batchText(d.Batch), Published: d.Published, Expires: d.Expires,
+			LogIndex: d.Entry, Device: hexOf(d.Hash)})
 	}
 	r.media = "application/json"
 	r.body, err = json.Marshal(out)
@@ -135,6 +154,9 @@ func (r *request) devices() error {
 		return err
 	}
 	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", number(page.Total).Text)
+	for _, k := range page.Keys {
+		r.figure(k.Kind.String(), number(k.Devices))
+	}
 	r.add("", "").Form = r.filterForm()
 	s := r.deviceTable("", page.Devices)
 	s.Empty = r.T("No device matches.")
@@ -145,17 +167,20 @@ func (r *request) devices() error {
 }
 
 func (r *request) deviceTable(title string, devices []index.Device) *section {
-	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Batch", "Published", "Expires")
+	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Algorithm", "Batch", "Published", "Expires")
 	for _, d := range devices {
 		s.row(mono(d.Serial).to(r.devicePath(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor), r.orgLink(d.Holder),
-			r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
+			text(d.Key.String()), r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
 	}
 	return s
 }
 
 func (r *request) filterForm() *form {
 	all := option{"", r.T("All")}
-	orgs, statuses := []option{all}, []option{all}
+	orgs, statuses, algorithms := []option{all}, []option{all}, []option{all}
+	for _, a := range profile.Algorithms() {
+		algorithms = append(algorithms, option{a.Name, a.Name})
+	}
 	for _, org := range r.allOrganisations() {
 		orgs = append(orgs, option{org.Name, org.Name})
 	}
@@ -166,6 +191,7 @@ func (r *request) filterForm() *form {
 		{Name: "vendor", Label: r.T("Vendor"), Options: orgs},
 		{Name: "holder", Label: r.T("Holder"), Options: orgs},
 		{Name: "status", Label: r.T("Status"), Options: statuses},
+		{Name: "algorithm", Label: r.T("Algorithm"), Options: algorithms},
 		{Name: "batch", Label: r.T("Batch"), Type: "text"},
 		{Name: "expires-after", Label: r.T("Expires after"), Type: "date"},
 		{Name: "expires-before", Label: r.T("Expires before"), Type: "date"},

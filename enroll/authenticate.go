@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
@@ -204,7 +205,7 @@ func (s *Service) checkAge(asOf time.Time) error {
 }
 
 func keyID(key crypto.PublicKey) (ledger.Hash, error) {
-	spki, err := x509.MarshalPKIXPublicKey(key)
+	spki, err := ca.SPKI(key)
 	if err != nil {
 		return ledger.Hash{}, reason.New(reason.KeyNotAccepted, "%v", err)
 	}

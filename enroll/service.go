@@ -26,7 +26,7 @@ const (
 	readTimeout   = 4 * time.Second  // for a ledger read that a client waits for
 	submitTimeout = 15 * time.Second // for one attempt to publish or revoke
 	sqlTimeout    = 15 * time.Second // for one SQL transaction
-	maxState      = 1024             // bytes of Request.State
+	maxState      = 4096             // bytes of Request.State, which may hold an ML-DSA key
 )
 
 // Ledger is the part of [client.Client] that the service reads from.

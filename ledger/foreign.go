@@ -62,7 +62,8 @@ func (a *Foreign) ID() Hash {
 // Identity returns the device's key, name and validity in the form of a certificate, for code that describes devices.
 // The other fields are empty.
 func (a *Foreign) Identity() *profile.Certificate {
-	return &profile.Certificate{SPKI: a.SPKI, DeviceSerial: a.Name(), NotAfter: profile.Latest}
+	key, _ := profile.ParseCertifiedKey(a.SPKI) // ParseBody has checked it
+	return &profile.Certificate{SPKI: a.SPKI, Key: key, DeviceSerial: a.Name(), NotAfter: profile.Latest}
 }
 
 // ForeignIn returns the foreign device that a log entry publishes, or nil.

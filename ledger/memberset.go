@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func ParseMemberSet(raw []byte) (*MemberSet, error) {
 	if err := Decode(raw, &m); err != nil {
 		return nil, err
 	}
-	return &m, m.check()
+	return &m, cmp.Or(m.check(), m.checkAlgorithms(len(raw)))
 }
 
 func (m *MemberSet) check() error {

@@ -78,7 +78,7 @@ func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.Pu
 	} else if template.RawSubject, err = responderSubject(ca, name); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
 	}
-	der, err := x509.CreateCertificate(rand, template, ca, responder, key)
+	der, err := quorateca.CreateCertificate(rand, template, ca, responder, key)
 	if err != nil {
 		return nil, fmt.Errorf("making a responder certificate: %w", err)
 	}

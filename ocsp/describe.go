@@ -3,9 +3,9 @@ package ocsp
 import (
 	"context"
 	"crypto"
-	"crypto/x509"
 	"fmt"
 
+	certs "github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -69,22 +69,11 @@ func (r *Responder) issuerKeys(certificate []byte, parts certificateParts) [][]b
 			if string(ca.Name) != string(parts.issuer) {
 				continue
 			}
-			if ca.signed(certificate) {
+			if certs.SignedBy(certificate, ca.SPKI) {
 				return [][]byte{ca.KeyBits}
 			}
 			keys = append(keys, ca.KeyBits)
 		}
 	}
 	return keys
-}
-
-// signed reports whether crypto/x509 accepts the CA's signature on a certificate. Consensus does not depend on the
-// result.
-func (ca RegisteredCA) signed(certificate []byte) bool {
-	c, err := x509.ParseCertificate(certificate)
-	if err != nil {
-		return false
-	}
-	key, err := x509.ParsePKIXPublicKey(ca.SPKI)
-	return err == nil && (&x509.Certificate{PublicKey: key}).CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
 }

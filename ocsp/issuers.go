@@ -75,7 +75,7 @@ func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *auth
 		if a.responder, err = s.certificate(x.Responder); err != nil {
 			return nil, nil, nil, err
 		}
-		if err := a.responder.CheckSignatureFrom(ca); err != nil {
+		if err := certs.CheckSignatureFrom(a.responder, ca); err != nil {
 			return nil, nil, nil, fmt.Errorf("the responder certificate was not issued by %s: %w", ca.Subject, err)
 		}
 	}

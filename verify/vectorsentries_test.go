@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -265,14 +266,14 @@ func (s *suite) rekeys(der []byte, fx map[uint64]any) {
 	hash, spki, rework := make([]byte, 32), []byte{9}, map[uint64]any{1: make([]byte, 20)}
 	for name, c := range map[string]map[uint64]any{
 		"whole": {}, "by the owner alone": {7: nil}, "without evidence": {8: nil}, "an unknown profile": {1: uint64(math.MaxUint64)}, "an algorithm to come": {5: int64(1) << 40},
-		"the least algorithm": {5: int64(math.MinInt64)}, "a proof at the limit": {6: make([]byte, 1024)},
+		"the least algorithm": {5: int64(math.MinInt64)}, "a proof at the limit": {6: make([]byte, profile.MaxSignature)},
 		"of an unproven key": {7: spki}, "in a rework batch": {5: nil, 6: nil, 7: nil, 10: rework},
 	} {
 		s.entry("entry: a rekey, "+name, "good", opLeaf(rekeyBody(der, c), fx))
 	}
 	for name, c := range map[string]map[uint64]any{
 		"no profile": {1: nil}, "no target": {3: nil}, "target of 31 bytes": {3: hash[1:]}, "follows nothing": {4: nil}, "no algorithm": {5: nil},
-		"an algorithm too large": {5: uint64(1) << 63}, "no proof": {6: nil}, "a short proof": {6: make([]byte, 63)}, "a long proof": {6: make([]byte, 1025)},
+		"an algorithm too large": {5: uint64(1) << 63}, "no proof": {6: nil}, "a short proof": {6: make([]byte, 63)}, "a long proof": {6: make([]byte, profile.MaxSignature+1)},
 		"SPKI empty": {7: []byte{}}, "evidence of 33 bytes": {8: make([]byte, 33)}, "evidence empty": {8: []byte{}}, "CA of 31 bytes": {9: hash[1:]}, "an unknown key": {11: uint64(1)},
 		"algorithm 0": {5: int64(0)}, "a rework with a proof": {7: nil, 10: rework}, "a rework that the old key signs": {5: nil, 6: nil, 10: rework},
 		"a rework without evidence": {5: nil, 6: nil, 7: nil, 8: nil, 10: rework},

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -162,7 +163,7 @@ func (s *suite) causes() {
 		"a reserved scope":        change(map[uint64]any{2: uint64(6), 4: nil}),
 		"an unlikely reason":      change(map[uint64]any{5: max}),
 		"the leaf is 0":           change(map[uint64]any{4: uint64(0)}),
-		"all optional keys":       change(map[uint64]any{6: uint64(0), 7: uint64(0), 8: make([]byte, 2048)}),
+		"all optional keys":       change(map[uint64]any{6: uint64(0), 7: uint64(0), 8: make([]byte, profile.MaxSPKI)}),
 		"resumes, says the body":  change(map[uint64]any{1: uint64(3)}),
 		"of another, by its body": change(map[uint64]any{4: leaf + 1}),
 	} {
@@ -203,7 +204,7 @@ func (s *suite) causes() {
 		"target of 31 bytes":         change(map[uint64]any{3: make([]byte, 31)}),
 		"no reason":                  change(map[uint64]any{5: nil}),
 		"SPKI empty":                 change(map[uint64]any{8: []byte{}}),
-		"SPKI of 2,049 bytes":        change(map[uint64]any{8: make([]byte, 2049)}),
+		"SPKI over the limit":        change(map[uint64]any{8: make([]byte, profile.MaxSPKI+1)}),
 		"unknown key":                change(map[uint64]any{9: uint64(1)}),
 		"a byte more":                append(change(nil), 0),
 		"long head":                  slices.Concat([]byte{0x98, 2}, change(nil)[1:]),

@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -159,7 +160,7 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		}
 		list.ExtraExtensions = []pkix.Extension{point}
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, list, s.cfg.CA, s.cfg.Key)
+	der, err := ca.CreateRevocationList(rand.Reader, list, s.cfg.CA, s.cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("signing CRL %d: %w", shard, err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -30,6 +31,7 @@ type bench struct {
 	members, preload int
 	filled           func(ders [][]byte) error           // if not nil, receives each block of preloaded certificates
 	generated        func(der []byte, key crypto.Signer) // if not nil, receives each new device, concurrently
+	kind             profile.KeyKind                     // of the devices' keys; the default is P-256
 	console          bool                                // runs the consoles, which would index the preloaded log during another measurement
 
 	ctx    context.Context
@@ -103,7 +105,7 @@ func (b *bench) devices(n int) ([][]byte, error) {
 		wg.Go(func() {
 			for i := w; i < n && errs[w] == nil; i += len(errs) {
 				serial := fmt.Sprintf("ACME-%08d", b.serial+i+1)
-				key, err := ca.GenerateKey(profile.P256, rand.Reader)
+				key, err := ca.GenerateKey(cmp.Or(b.kind, profile.P256), rand.Reader)
 				if err == nil {
 					ders[i], err = ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
 						DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: b.begun.Truncate(time.Second), Rand: rand.Reader})

@@ -66,13 +66,14 @@ func measured(cmd *cobra.Command, asJSON bool, run func(dir string) (figures, er
 
 func newBenchPublish() *cobra.Command {
 	b := &publishBench{}
+	var kind string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "publish [--members 4] [--preload 1000000] [--json]",
+		Use:   "publish [--members 4] [--preload 1000000] [--key p256] [--json]",
 		Short: "Publication throughput and latency",
 		Long: `Run a temporary consortium on this machine, and compare it with limits that are measured in the same run:
 
-  throughput  P-256 certificates per second that become final on all members. The limit is
+  throughput  Certificates per second that become final on all members. The limit is
               cores / (members x time to parse and verify one certificate).
   latency     Time from submitting one certificate to an idle consortium until its receipt arrives. The limit is
               one bare Raft commit with the same storage.
@@ -84,10 +85,12 @@ The log is first preloaded with --preload certificates. A million takes about si
 
 All members share this machine's CPUs and disk. The result shows the cost of a certificate, not the capacity of a
 consortium on separate machines.`,
-		Example: "  quorate-bench publish\n  quorate-bench publish --preload 0 --json",
+		Example: "  quorate-bench publish\n  quorate-bench publish --preload 0 --key mldsa44 --json",
 		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			switch b.kind, err = input.Named("kind of key", kind, input.KeyKinds()); {
+			case err != nil:
+				return err
 			case b.members < 1 || b.members > ledger.MaxMembers:
 				return input.Usage(fmt.Errorf("--members %d: must be from 1 to %d", b.members, ledger.MaxMembers))
 			case b.preload < 0 || b.preload > 20_000_000:
@@ -103,6 +106,7 @@ consortium on separate machines.`,
 	}
 	cmd.Flags().IntVar(&b.members, "members", bootstrap.DefaultMembers, "members of the consortium")
 	cmd.Flags().IntVar(&b.preload, "preload", 1_000_000, "certificates to load before measuring")
+	cmd.Flags().StringVar(&kind, "key", "p256", input.KeyKindHelp())
 	cmd.Flags().IntVar(&b.turns, "turns", 5, "repetitions of the throughput measurement")
 	cmd.Flags().IntVar(&b.samples, "samples", 200, "repetitions of the latency measurement")
 	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write the CPU profile of an extra throughput turn to this file")
@@ -112,9 +116,10 @@ consortium on separate machines.`,
 
 // publishFigures is the output of "quorate-bench publish --json".
 type publishFigures struct {
-	Members   int `json:"members"`
-	Cores     int `json:"cores"`
-	Preloaded int `json:"preloaded"`
+	Algorithm string `json:"algorithm"` // of the certificates
+	Members   int    `json:"members"`
+	Cores     int    `json:"cores"`
+	Preloaded int    `json:"preloaded"`
 
 	PublishedPerSecond float64   `json:"published_per_second"`
 	LimitPerSecond     float64   `json:"limit_per_second"` // cores / (members x seconds to parse and verify one)
@@ -148,7 +153,7 @@ func (r *publishFigures) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
 	row("members, cores, preloaded", "%d, %d, %d", r.Members, r.Cores, r.Preloaded)
-	row("certificates final at all members", "%.0f/s", r.PublishedPerSecond)
+	row(r.Algorithm+" certificates final at all members", "%.0f/s", r.PublishedPerSecond)
 	row("limit: cores / (members x parse and verify)", "%.0f/s", r.LimitPerSecond)
 	row("ratio", "%.2f (turns %.2f)", r.Ratio, r.Ratios)
 	row("share of CPU time needed to parse and verify", "%.2f (turns %.2f)", r.ProcessorRatio, r.ProcessorRatios)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	benchCertificates = 24_000 // per turn; enough to make ramp-up and ramp-down negligible
+	benchCertificates = 24_000 // per turn with P-256; enough to make ramp-up and ramp-down negligible
 	benchInFlight     = 4      // concurrent transactions
 )
 
@@ -32,7 +32,7 @@ type publishBench struct {
 }
 
 func (b *publishBench) run() (r *publishFigures, err error) {
-	r = &publishFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload}
+	r = &publishFigures{Algorithm: b.kind.String(), Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload}
 	if err := b.establish(); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ type turn struct {
 // turn runs one turn. It measures the limit before and after a load of transactions. If profile is not nil, it writes
 // the load's CPU profile there.
 func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
-	ders, err := b.devices(benchCertificates)
+	ders, err := b.devices(benchCertificates / int(b.kind.Algorithm().Cost))
 	if err != nil {
 		return t, err
 	}
@@ -115,9 +115,9 @@ func (b *publishBench) turn(profile io.Writer) (t turn, err error) {
 	after, again, err := verifiedPerSecond(ders)
 	if worked > 0 {
 		// Use the lower value, because members may still be working while the limit is measured.
-		t.share = float64(b.members*benchCertificates) * min(verifying, again).Seconds() / worked.Seconds()
+		t.share = float64(b.members*len(ders)) * min(verifying, again).Seconds() / worked.Seconds()
 	}
-	t.rate, t.limit = benchCertificates/took.Seconds(), (before+after)/2/float64(b.members)
+	t.rate, t.limit = float64(len(ders))/took.Seconds(), (before+after)/2/float64(b.members)
 	return t, err
 }
 

@@ -164,7 +164,7 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
 		if rekey {
-			d.keySince = w.at.size
+			d.keySince, d.kind = w.at.size, cert.Key.Kind
 		}
 		if rekey && effects.Batch != nil {
 			d.batch = string(batchOf(effects))

@@ -61,6 +61,7 @@ func (s Status) At(now, expires int64) Status {
 type cohortKey struct {
 	vendor, holder, batch string
 	status                Status
+	kind                  profile.KeyKind
 	day                   int64
 }
 
@@ -75,9 +76,9 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 	c := w.cohorts[k]
 	if c == nil {
 		c = &cohortChange{lowest: device, highest: device}
-		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, day, lowest, highest) VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?6)
-			ON CONFLICT DO UPDATE SET devices = devices RETURNING id`,
-			[]any{[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), k.day, device}, &c.id)
+		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, kind, day, lowest, highest)
+			VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET devices = devices RETURNING id`,
+			[]any{[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), int64(k.kind), k.day, device}, &c.id)
 		if err != nil {
 			return 0, err
 		}
@@ -105,7 +106,7 @@ func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uin
 		return id, err
 	}
 	id = w.at.size
-	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, dayOf(cert.NotAfter)}, id, 1)
+	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, cert.Key.Kind, dayOf(cert.NotAfter)}, id, 1)
 	if err != nil {
 		return 0, err
 	}
@@ -143,8 +144,8 @@ type deviceRow struct {
 // updateDevice changes a device, derives its status from its certificates and moves it to the right cohort.
 func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 	var d deviceRow
-	found, err := w.Row(`SELECT vendor, holder, batch, status, day, key_since FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
-		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.day, &d.keySince)
+	found, err := w.Row(`SELECT vendor, holder, batch, status, kind, day, key_since FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
+		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.kind, &d.day, &d.keySince)
 	if err != nil {
 		return err
 	}

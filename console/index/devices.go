@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -20,15 +21,16 @@ type Device struct {
 	Vendor, Holder ledger.OrgID
 	Batch          ledger.BatchID // of its first certificate or its latest rework; zero if there is none
 	Status         Status
+	Key            profile.KeyKind // of its current key
 	Published      time.Time
 	Expires        time.Time
 }
 
-const selectDevices = `SELECT d.id, hash, serial, vendor, holder, batch, status, published, expires
+const selectDevices = `SELECT d.id, hash, serial, vendor, holder, batch, status, kind, published, expires
 	FROM devices d CROSS JOIN cohorts c ON c.id = d.cohort `
 
 func (d *Device) columns() []any {
-	return []any{&d.Entry, fixed(d.Hash[:]), &d.Serial, fixed(d.Vendor[:]), fixed(d.Holder[:]), fixed(d.Batch[:]), &d.Status,
+	return []any{&d.Entry, fixed(d.Hash[:]), &d.Serial, fixed(d.Vendor[:]), fixed(d.Holder[:]), fixed(d.Batch[:]), &d.Status, &d.Key,
 		seconds{&d.Published}, seconds{&d.Expires}}
 }
 
@@ -63,6 +65,7 @@ type Filter struct {
 	Vendor, Holder ledger.OrgID
 	Batch          ledger.BatchID
 	Status         Status
+	Key            profile.KeyKind
 	ExpiresAfter   time.Time // inclusive
 	ExpiresBefore  time.Time // exclusive
 }
@@ -98,15 +101,27 @@ func (f Filter) selection(now time.Time) selection {
 	equal("holder", f.Holder[:], !f.Holder.IsZero())
 	equal("batch", f.Batch[:], f.Batch != ledger.BatchID{})
 	equal("status", string(f.Status), f.Status != "")
+	equal("kind", int64(f.Key), f.Key != 0)
 	return s
 }
 
-// count adds up the cohorts' counters. It counts devices only in the cohorts that a bound of the expiry time splits.
-func (sel selection) count(s *store.Tx) (n int64, err error) {
-	_, err = s.Row(fmt.Sprintf(`SELECT coalesce(sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
-		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END), 0)
-		FROM cohorts c WHERE %s`, day, sel.condition), append([]any{sel.from, sel.to}, sel.args...), &n)
-	return n, err
+// A KeyCount is the number of devices with one kind of key.
+type KeyCount struct {
+	Kind    profile.KeyKind
+	Devices int64
+}
+
+// count adds up the cohorts' counters, for each kind of key and in total. It counts devices only in the cohorts that a bound
+// of the expiry time splits.
+func (sel selection) count(s *store.Tx) (keys []KeyCount, total int64, err error) {
+	keys, err = store.Collect(s.Context(), s, func(k *KeyCount) []any { return []any{&k.Kind, &k.Devices} },
+		fmt.Sprintf(`SELECT kind, sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
+		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END) AS n
+		FROM cohorts c WHERE %s GROUP BY kind HAVING n > 0 ORDER BY kind`, day, sel.condition), append([]any{sel.from, sel.to}, sel.args...)...)
+	for _, k := range keys {
+		total += k.Devices
+	}
+	return keys, total, err
 }
 
 // newest returns the highest ids of selected devices below an id, in descending order. It visits the cohorts from the
@@ -141,9 +156,10 @@ func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64
 // A DevicePage is one page of a device list.
 type DevicePage struct {
 	Devices []Device
-	Total   int64  // devices that match the filter, on all pages
-	Next    uint64 // the argument before of the next page; 0 on the last page
-	Indexed uint64 // log entries that the page reflects
+	Total   int64      // devices that match the filter, on all pages
+	Keys    []KeyCount // the same devices, by their kind of key
+	Next    uint64     // the argument before of the next page; 0 on the last page
+	Indexed uint64     // log entries that the page reflects
 }
 
 // Devices returns up to limit devices, newest first. If before is not 0, it returns only devices with a lower Entry.
@@ -153,7 +169,7 @@ func (x *Index) Devices(ctx context.Context, f Filter, now time.Time, before uin
 		if _, err := s.Row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
 			return err
 		}
-		if page.Total, err = sel.count(s); err != nil || page.Total == 0 {
+		if page.Keys, page.Total, err = sel.count(s); err != nil || page.Total == 0 {
 			return err
 		}
 		ids, err := sel.newest(s, below(before), limit+1)
@@ -181,7 +197,7 @@ func below(before uint64) uint64 {
 // Count returns the number of devices that match a filter.
 func (x *Index) Count(ctx context.Context, f Filter, now time.Time) (n int64, err error) {
 	err = x.read(ctx, func(s *store.Tx) error {
-		n, err = f.selection(now).count(s)
+		_, n, err = f.selection(now).count(s)
 		return err
 	})
 	return n, err

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -105,7 +104,7 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 	if d.der, err = ca.SelfIssue(c); err != nil {
 		return d, err
 	}
-	key, err := x509.MarshalPKCS8PrivateKey(c.Key)
+	key, err := ca.MarshalKey(c.Key)
 	if err != nil {
 		return d, err
 	}

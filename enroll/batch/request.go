@@ -56,18 +56,18 @@ func ParseRequest(data []byte) (*Request, error) {
 		return nil, reason.New(reason.RequestMalformed, "the %d bytes are not one PKCS #10 request", len(data))
 	}
 	// crypto/x509 refuses subjects that OpenSSL accepts, so it reads a copy that has none.
-	signed, subject := outer.Info.Raw, &profile.Certificate{Subject: outer.Info.Subject.FullBytes}
+	subject := &profile.Certificate{Subject: outer.Info.Subject.FullBytes}
 	outer.Info.Raw, outer.Info.Subject = nil, asn1.RawValue{FullBytes: []byte{0x30, 0}}
 	outer.Info.Attributes = asn1.RawValue{Class: asn1.ClassContextSpecific, IsCompound: true, Bytes: outer.Info.Attributes.Bytes}
 	plain, _ := asn1.Marshal(outer) // After an error, the next step fails.
-	csr, err := x509.ParseCertificateRequest(plain)
+	csr, err := ca.ParseCertificateRequest(plain)
 	if err != nil {
 		return nil, reason.New(reason.RequestMalformed, "%v", err)
 	}
-	if _, err := profile.ParseSPKI(csr.RawSubjectPublicKeyInfo); err != nil {
+	if _, err := profile.ParseCertifiedKey(csr.RawSubjectPublicKeyInfo); err != nil {
 		return nil, err
 	}
-	if csr.RawTBSCertificateRequest = signed; csr.CheckSignature() != nil {
+	if !ca.SignedBy(data, csr.RawSubjectPublicKeyInfo) {
 		return nil, reason.New(reason.BadProofOfPossession, "the signature (%s) of the request for %q is invalid",
 			outer.Algorithm.Algorithm, profile.FormatName(subject.Subject))
 	}
@@ -143,7 +143,7 @@ func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error
 	case !profile.ValidSerial(serial):
 		return nil, reason.New(reason.DeviceSerialForm, "%q", serial)
 	case r.key == nil:
-		return nil, reason.New(reason.KeyNotAccepted, "the key %x is not an ECDSA, RSA or Ed25519 key", keyID)
+		return nil, reason.New(reason.KeyNotAccepted, "the key %x is of an unsupported type", keyID)
 	case now.Before(is.parent.NotBefore) || now.After(is.parent.NotAfter):
 		return nil, reason.New(reason.CANotInForce, "%s is valid from %s to %s, and the clock says %s", is.parent.Subject,
 			is.parent.NotBefore.Format(time.RFC3339), is.parent.NotAfter.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
@@ -166,7 +166,7 @@ func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error
 	if err := CheckDNSNames(t.DNSNames, is.cfg.DNSSuffix); err != nil {
 		return nil, err
 	}
-	der, err := x509.CreateCertificate(rand.Reader, t, is.parent, r.key, is.key)
+	der, err := ca.CreateCertificate(rand.Reader, t, is.parent, r.key, is.key)
 	if err != nil {
 		return nil, fmt.Errorf("signing the certificate: %w", err)
 	}
@@ -174,7 +174,7 @@ func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	return der, p.Check(cert, uint64(ledger.MillisOf(now)), profile.Grant{LegacyRSA2048: true})
+	return der, p.Check(cert, uint64(ledger.MillisOf(now)), profile.Grant{LegacyRSA2048: true, SM2: true})
 }
 
 // CheckDNSNames refuses a name that is invalid, or that is not below suffix. An empty suffix allows every domain.

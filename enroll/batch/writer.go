@@ -9,12 +9,13 @@ import (
 	"io"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
 // A slice leaves room in its transaction for the manifest and for the signatures of an uploader and admins.
 const (
-	maxSliceBytes = ledger.MaxSubmission - 4096
+	maxSliceBytes = ledger.MaxSubmission - profile.MaxSignature - ledger.SignatureRoom
 	maxSliceItems = ledger.MaxOperations - 1
 	itemOverhead  = 96 // an operation's encoding, the CA's id and the digest in the envelope
 )

@@ -3,100 +3,55 @@ package cmp
 import (
 	"bytes"
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"fmt"
-	"slices"
 
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-const (
-	// maxKeySize limits a SubjectPublicKeyInfo in bytes, which allows RSA with up to 6144 bits. The limit bounds the
-	// cost of verifying a stranger's signature, and lets a client's key fit in enroll.Request.State.
-	maxKeySize    = 900
-	maxExtraCerts = 10
-)
+const maxExtraCerts = 10
 
-type algorithm struct {
-	oid  asn1.ObjectIdentifier
-	id   x509.SignatureAlgorithm
-	hash crypto.Hash // zero if the algorithm signs the message itself
-}
-
-var algorithms = []algorithm{
-	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}, x509.ECDSAWithSHA256, crypto.SHA256},
-	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 3}, x509.ECDSAWithSHA384, crypto.SHA384},
-	{asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 4}, x509.ECDSAWithSHA512, crypto.SHA512},
-	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 11}, x509.SHA256WithRSA, crypto.SHA256},
-	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 12}, x509.SHA384WithRSA, crypto.SHA384},
-	{asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 13}, x509.SHA512WithRSA, crypto.SHA512},
-	{asn1.ObjectIdentifier{1, 3, 101, 112}, x509.PureEd25519, 0},
-}
+// An algorithm signs messages and proofs of possession.
+type algorithm struct{ profile.SigAlg }
 
 // algorithmFor returns the algorithm with which this package signs by a key.
 func algorithmFor(key crypto.PublicKey) (algorithm, error) {
-	var id x509.SignatureAlgorithm
-	switch key := key.(type) {
-	case *ecdsa.PublicKey:
-		switch key.Params().BitSize {
-		case 384:
-			id = x509.ECDSAWithSHA384
-		case 521:
-			id = x509.ECDSAWithSHA512
-		default:
-			id = x509.ECDSAWithSHA256
-		}
-	case *rsa.PublicKey:
-		id = x509.SHA256WithRSA
-	case ed25519.PublicKey:
-		id = x509.PureEd25519
-	default:
-		return algorithm{}, fmt.Errorf("cannot sign with a key of type %T", key)
-	}
-	return algorithms[slices.IndexFunc(algorithms, func(a algorithm) bool { return a.id == id })], nil
+	alg, err := ca.SignatureAlgorithm(key)
+	return algorithm{alg}, err
 }
 
-// findAlgorithm returns the accepted signature algorithm that a peer names.
+// findAlgorithm returns the accepted signature algorithm that a peer names. It ignores the parameters, so it finds no PSS.
 func findAlgorithm(id pkix.AlgorithmIdentifier) (algorithm, error) {
-	for _, a := range algorithms {
-		if a.oid.Equal(id.Algorithm) {
-			return a, nil
-		}
+	der, _ := asn1.Marshal(pkix.AlgorithmIdentifier{Algorithm: id.Algorithm}) // After an error, no algorithm is found.
+	if alg := profile.ParseAnySigAlg(der); alg != 0 {
+		return algorithm{alg}, nil
 	}
 	return algorithm{}, refuse(badAlg, reason.RequestUnsupported,
-		"algorithm %v is not supported; sign with Ed25519, or with ECDSA or RSA PKCS #1 v1.5 and SHA-2", id.Algorithm)
+		"algorithm %v is not supported; sign with Ed25519, ML-DSA, SM2 and SM3, or ECDSA or RSA PKCS #1 v1.5 and SHA-2", id.Algorithm)
 }
 
-func (a algorithm) identifier() pkix.AlgorithmIdentifier {
-	id := pkix.AlgorithmIdentifier{Algorithm: a.oid}
-	if a.id == x509.SHA256WithRSA || a.id == x509.SHA384WithRSA || a.id == x509.SHA512WithRSA {
-		id.Parameters = asn1.NullRawValue
-	}
+func (a algorithm) identifier() (id pkix.AlgorithmIdentifier) {
+	_, _ = asn1.Unmarshal(a.Identifier(), &id) // It is a constant.
 	return id
 }
 
 func (a algorithm) sign(key crypto.Signer, data []byte) (asn1.BitString, error) {
-	signature, err := crypto.SignMessage(key, rand.Reader, data, a.hash)
+	signature, err := a.Sign(key, data)
 	return asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}, err
 }
 
-func (a algorithm) verify(key crypto.PublicKey, data []byte, signature asn1.BitString) bool {
-	return (&x509.Certificate{PublicKey: key}).CheckSignature(a.id, data, signature.RightAlign()) == nil
+func (a algorithm) verify(key *profile.PublicKey, data []byte, signature asn1.BitString) bool {
+	return key.Verify(a.SigAlg, data, signature.RightAlign())
 }
 
-func parseKey(spki []byte) (crypto.PublicKey, error) {
-	if len(spki) > maxKeySize {
-		return nil, reason.New(reason.KeyNotAccepted, "the public key has %d bytes; the limit is %d", len(spki), maxKeySize)
-	}
-	key, err := x509.ParsePKIXPublicKey(spki)
+// parseKey reads a client's key. The ledger's limits on keys also bound the cost of verifying a stranger's signature.
+func parseKey(spki []byte) (*profile.PublicKey, error) {
+	key, err := profile.ParseCertifiedKey(spki)
 	if err != nil {
-		return nil, reason.New(reason.KeyNotAccepted, "the public key is not a valid ECDSA, RSA or Ed25519 key")
+		return nil, reason.New(reason.KeyNotAccepted, "%v", err)
 	}
 	return key, nil
 }
@@ -183,7 +138,7 @@ func (m *message) signer() (*x509.Certificate, error) {
 	}
 	kid := m.header.SenderKID
 	for _, raw := range m.ExtraCerts {
-		cert, err := x509.ParseCertificate(raw.FullBytes)
+		cert, err := ca.ParseCertificate(raw.FullBytes)
 		if err != nil || !isDirectoryName(m.header.Sender, cert.RawSubject) {
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -107,14 +109,16 @@ func parseKeyRequest(m *message) (keyRequest, error) {
 	if spki == nil {
 		return out, refuse(badCertTemplate, reason.RequestUnsupported, "the request has no public key; the CA generates none")
 	}
-	if out.key, err = parseKey(spki); err != nil {
+	key, err := parseKey(spki)
+	if err != nil {
 		return out, err
 	}
-	return out, msg.verifyProof(out.key, spki, m.header.Sender)
+	out.key = key.Public()
+	return out, msg.verifyProof(key, m.header.Sender)
 }
 
 // verifyProof checks the proof of possession of a key (RFC 4211 section 4.1). Only a signature is accepted.
-func (msg *certReqMsg) verifyProof(key crypto.PublicKey, spki []byte, sender asn1.RawValue) error {
+func (msg *certReqMsg) verifyProof(key *profile.PublicKey, sender asn1.RawValue) error {
 	if msg.Proof.Class != asn1.ClassContextSpecific || msg.Proof.Tag != tagSignatureProof {
 		return reason.New(reason.BadProofOfPossession, "the proof of possession must be a signature by the new key")
 	}
@@ -127,7 +131,7 @@ func (msg *certReqMsg) verifyProof(key crypto.PublicKey, spki []byte, sender asn
 		// A base station that does not know its name signs this instead (TS 33.310 clause 9.5.4.2).
 		var input popoSigningKeyInput
 		if unmarshal(der, &input, "POPOSigningKeyInput") != nil ||
-			!bytes.Equal(input.Sender.Bytes, sender.FullBytes) || !bytes.Equal(input.PublicKey.FullBytes, spki) {
+			!bytes.Equal(input.Sender.Bytes, sender.FullBytes) || !bytes.Equal(input.PublicKey.FullBytes, key.SPKI) {
 			return reason.New(reason.BadProofOfPossession, "poposkInput must have the message's sender and the new key")
 		}
 		signed = der
@@ -145,15 +149,15 @@ func (msg *certReqMsg) verifyProof(key crypto.PublicKey, spki []byte, sender asn
 // parseCSR decodes a PKCS #10 request and verifies its signature.
 func parseCSR(der []byte) (keyRequest, error) {
 	out := keyRequest{id: p10CertReqID}
-	csr, err := x509.ParseCertificateRequest(der)
+	csr, err := ca.ParseCertificateRequest(der)
 	if err != nil {
 		return out, reason.New(reason.RequestMalformed, "the PKCS #10 request is not valid DER")
 	}
-	out.subject, out.extensions = csr.RawSubject, csr.Extensions
-	if out.key, err = parseKey(csr.RawSubjectPublicKeyInfo); err != nil {
+	out.subject, out.extensions, out.key = csr.RawSubject, csr.Extensions, csr.PublicKey
+	if _, err := parseKey(csr.RawSubjectPublicKeyInfo); err != nil {
 		return out, err
 	}
-	if csr.CheckSignature() != nil {
+	if !ca.SignedBy(der, csr.RawSubjectPublicKeyInfo) {
 		return out, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
 	}
 	return out, nil
@@ -215,7 +219,7 @@ func newCertReqMsg(subject []byte, key crypto.Signer) (*certReqMsg, error) {
 	if err != nil {
 		return nil, err
 	}
-	spki, err := x509.MarshalPKIXPublicKey(key.Public())
+	spki, err := ca.SPKI(key.Public())
 	if err != nil {
 		return nil, err
 	}

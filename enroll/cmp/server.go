@@ -24,6 +24,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -242,7 +243,7 @@ func (s *server) authenticate(ctx context.Context, m *message) (*x509.Certificat
 		if bytes.Equal(raw.FullBytes, cert.Raw) {
 			continue
 		}
-		if c, err := x509.ParseCertificate(raw.FullBytes); err == nil {
+		if c, err := ca.ParseCertificate(raw.FullBytes); err == nil {
 			sent = append(sent, c)
 		}
 	}

@@ -123,6 +123,9 @@ func parse(ca CA) (v *vendor, err error) {
 		if err != nil {
 			return nil, refused("certificate %d: %v", i+1, err)
 		}
+		if cert.PublicKey == nil {
+			return nil, refused("the key of %q is not RSA, ECDSA or Ed25519", cert.Subject)
+		}
 		if !cert.IsCA && cert.Version > 1 {
 			return nil, refused("%q is not a CA certificate", cert.Subject)
 		}

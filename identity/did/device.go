@@ -2,9 +2,10 @@ package did
 
 import (
 	"bytes"
-	"crypto"
-	"crypto/x509"
+	"cmp"
+	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,27 +52,30 @@ func deriveDevice(namedBy uint8) func(*resolution) (*state, error) {
 		if s.status != Active {
 			return s, nil
 		}
-		return s, addDeviceKey(s.document, d.certificates[0].SPKI)
+		return s, addDeviceKey(s.document, d.certificates[0].Key)
 	}
 }
 
 // addDeviceKey adds a device's key under its thumbprint (RFC 7638).
-func addDeviceKey(doc *Document, spki []byte) error {
-	key, err := x509.ParsePKIXPublicKey(spki)
-	if err != nil {
-		return fmt.Errorf("reading the device's key: %w", err)
+func addDeviceKey(doc *Document, key *profile.PublicKey) error {
+	encode := base64.RawURLEncoding.EncodeToString
+	var jwk map[string]string // the required members, which the thumbprint covers
+	switch {
+	case key.Kind.PostQuantum(): // RFC 9964 section 3
+		jwk = map[string]string{"kty": "AKP", "alg": key.Kind.String(), "pub": encode(key.Raw)}
+	case key.Kind == profile.SM2: // No name is registered for this curve.
+		jwk = map[string]string{"kty": "EC", "crv": "SM2", "x": encode(key.Raw[1:33]), "y": encode(key.Raw[33:])}
+	default:
+		encoded, err := jose.JSONWebKey{Key: key.Public()}.MarshalJSON()
+		if err := cmp.Or(err, json.Unmarshal(encoded, &jwk)); err != nil {
+			return fmt.Errorf("encoding the device's key: %w", err)
+		}
 	}
-	jwk := jose.JSONWebKey{Key: key}
-	thumbprint, err := jwk.Thumbprint(crypto.SHA256)
-	if err != nil {
-		return fmt.Errorf("hashing the device's key: %w", err)
-	}
-	jwk.KeyID = base64.RawURLEncoding.EncodeToString(thumbprint)
-	encoded, err := jwk.MarshalJSON()
-	if err != nil {
-		return fmt.Errorf("encoding the device's key: %w", err)
-	}
-	doc.Authentication = append(doc.Authentication, doc.addKey(jwk.KeyID, encoded))
+	required, _ := json.Marshal(jwk) // It sorts the members, and cannot fail on strings.
+	thumbprint := sha256.Sum256(required)
+	jwk["kid"] = encode(thumbprint[:])
+	encoded, _ := json.Marshal(jwk)
+	doc.Authentication = append(doc.Authentication, doc.addKey(jwk["kid"], encoded))
 	return nil
 }
 

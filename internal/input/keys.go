@@ -3,12 +3,27 @@ package input
 import (
 	"encoding/pem"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // KeyKinds maps the names of key types on the command line to their algorithms.
-var KeyKinds = map[string]profile.KeyKind{"p256": profile.P256, "p384": profile.P384, "ed25519": profile.Ed25519, "rsa3072": profile.RSA}
+func KeyKinds() map[string]profile.KeyKind {
+	kinds := map[string]profile.KeyKind{}
+	for _, a := range profile.Algorithms() {
+		kinds[a.Flag] = a.Kind
+	}
+	delete(kinds, "p521") // Only a CA's certificate, or one that a CA issued, can have such a key.
+	return kinds
+}
+
+// KeyKindHelp lists the names of KeyKinds for the description of a flag.
+func KeyKindHelp() string {
+	return "key type: " + strings.Join(slices.Sorted(maps.Keys(KeyKinds())), ", ")
+}
 
 // publicKeyType is the PEM type of a public key (RFC 7468 section 13).
 const publicKeyType = "PUBLIC KEY"

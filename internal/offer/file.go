@@ -58,11 +58,11 @@ func New(t Terms, transactions ...[][]byte) (*File, error) {
 
 // Split divides encoded operations into as many transactions as the ledger's limits require. Operations that must succeed
 // or fail together are never divided.
-func Split(bodies [][]byte, mode ledger.Mode) (transactions [][][]byte) {
+func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]byte) {
 	for len(bodies) > 0 {
 		n := len(bodies)
 		if mode == ledger.EachAlone {
-			n = fitting(bodies)
+			n = fitting(bodies[:min(n, ledger.OperationsFor(signers))])
 		}
 		transactions, bodies = append(transactions, bodies[:n]), bodies[n:]
 	}
@@ -74,7 +74,7 @@ func fitting(bodies [][]byte) int {
 	const header = 3 // the CBOR length of a body
 	room := ledger.MaxSubmission - ledger.MaxEnvelope - 16
 	for i, body := range bodies {
-		if room -= len(body) + header; i == ledger.MaxOperations || i > 0 && room < 0 {
+		if room -= len(body) + header; i > 0 && room < 0 {
 			return i
 		}
 	}

@@ -44,7 +44,7 @@ func retirement(n uint64) []byte {
 
 func newFile(t testing.TB, terms Terms, bodies ...[]byte) *File {
 	t.Helper()
-	f, err := New(terms, Split(bodies, terms.Mode)...)
+	f, err := New(terms, Split(bodies, terms.Mode, len(terms.Signers))...)
 	if err != nil {
 		t.Fatal(err)
 	}

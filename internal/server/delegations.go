@@ -75,7 +75,7 @@ func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate)
 		if !ok {
 			return nil, fmt.Errorf("log entry %d does not register a CA", registered.Leaf)
 		}
-		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && cert.CheckSignatureFrom(issuer) == nil {
+		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && ca.CheckSignatureFrom(cert, issuer) == nil {
 			return issuer, nil
 		}
 	}

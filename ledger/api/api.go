@@ -168,8 +168,8 @@ func (a *api) submitted(w http.ResponseWriter, r *http.Request) (ledger.Result, 
 }
 
 // maxUrgentBody is the largest revocation, in bytes, that may use the slots reserved for revocations. It is enough for
-// about a hundred certificates, or for one bulk revocation of any number.
-const maxUrgentBody = 16 << 10
+// about a hundred certificates, or for one bulk revocation of any number, with ML-DSA signatures.
+const maxUrgentBody = 16<<10 + ledger.SignatureRoom
 
 // submission reads a submitted transaction and takes a concurrency slot, which leave releases. Small revocations have
 // reserved slots, because waiting publications can fill all the others while the ledger is stalled.

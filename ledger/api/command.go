@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
@@ -110,9 +111,14 @@ func (a *api) commandOffer(r *http.Request, c *wire.Command) (*ledger.Offer, *pr
 		return nil, nil, err
 	}
 	algorithms := map[string]int64{"": ledger.AlgES256, "ES256": ledger.AlgES256, "ES384": ledger.AlgES384, "EdDSA": ledger.AlgEdDSA}
+	for _, a := range profile.Algorithms() {
+		if a.Kind.PostQuantum() {
+			algorithms[a.Name] = a.COSE
+		}
+	}
 	signer := &presigned{alg: algorithms[c.Algorithm], signature: c.Signature}
 	if signer.id, err = ledger.ParseHash(c.Key); err != nil || signer.alg == 0 {
-		return nil, nil, reason.New(reason.BadRequest, "key must be a key id, and algorithm one of ES256, ES384 and EdDSA")
+		return nil, nil, reason.New(reason.BadRequest, "key must be a key id, and algorithm one of ES256, ES384, EdDSA, ML-DSA-44, ML-DSA-65 and ML-DSA-87")
 	}
 	tx := ledger.Tx{Channel: head.Channel, Expiry: ledger.MillisOf(c.Expiry), Nonce: [16]byte(c.Nonce), Work: cmp.Or(c.Work, contract.MaxCallWork)}
 	offer := ledger.NewOffer(tx, [][]byte{ledger.EncodeBody(ledger.OpCall, call)}, []ledger.Hash{signer.id})

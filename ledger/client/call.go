@@ -7,12 +7,12 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
@@ -42,7 +42,7 @@ func NewTerms(submitter string, expiry time.Time) *ledger.Signed {
 
 // SignCall adds a detached signature to a call whose Signed is set. It needs no network.
 func SignCall(call *ledger.Call, channel ledger.Hash, key crypto.Signer) error {
-	spki, err := x509.MarshalPKIXPublicKey(key.Public())
+	spki, err := ca.SPKI(key.Public())
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func callBodies(calls []*ledger.Call) (bodies [][]byte) {
 // fitting returns the leading bodies that fit in one transaction with this work limit.
 func fitting(bodies [][]byte, work uint64) [][]byte {
 	bodies = bodies[:min(len(bodies), ledger.MaxOperations, max(1, int(contract.MaxBlockWork/work)))]
-	size := 1024
+	size := ledger.SignatureRoom
 	for i, body := range bodies {
 		if size += len(body) + perItem; size > ledger.MaxSubmission && i > 0 {
 			return bodies[:i]

@@ -88,7 +88,7 @@ func (it *Issuance) activates() bool {
 func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcome, err error) {
 	const perOperation = 192 // an operation's bytes in a submission, without the certificate
 	for len(items) > 0 {
-		n, operations, size := 0, 0, 1024
+		n, operations, size := 0, 0, ledger.SignatureRoom
 		for ; n < len(items); n++ {
 			more := 1
 			if items[n].activates() {

@@ -56,12 +56,12 @@ const perItem = 64
 // Batches splits items, in order, into groups that each fit in one transaction.
 func Batches(items []Item) (out [][]Item) {
 	var run []Item
-	size := 1024 // envelope without digests
+	size := ledger.SignatureRoom
 	for _, it := range items {
 		n := max(len(it.DER), len(it.Body)) + perItem
 		if len(run) > 0 && (size+n > ledger.MaxSubmission || len(run) == ledger.MaxOperations) {
 			out = append(out, run)
-			run, size = nil, 1024
+			run, size = nil, ledger.SignatureRoom
 		}
 		run = append(run, it)
 		size += n

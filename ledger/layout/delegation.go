@@ -62,5 +62,5 @@ func ParseDelegation(name string, raw []byte) (*Delegation, *x509.Certificate, e
 	if name != DelegationOf(issuer) {
 		return nil, nil, errors.New("the file name does not match the CA in the file")
 	}
-	return &d, responder, responder.CheckSignatureFrom(issuer)
+	return &d, responder, ca.CheckSignatureFrom(responder, issuer)
 }

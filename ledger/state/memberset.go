@@ -73,9 +73,6 @@ func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
 		if err != nil {
 			return reason.New(reason.BadMemberSet, "key %d of %q: %v", p, m.Name, err), nil
 		}
-		if key.Kind.PostQuantum() && (p == ledger.KeyTLS || p == ledger.KeyResponder) {
-			return reason.New(reason.BadMemberSet, "key %d of %q is %s, which TLS and OCSP clients cannot verify", p, m.Name, key.Kind), nil
-		}
 		_, ca := s.registry.caKeys[key.ID()]
 		if s.registry.keys[key.ID()] != nil || ca {
 			return reason.New(reason.MemberKeyReused, "key %d of %q is registered", p, m.Name), nil

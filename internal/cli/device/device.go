@@ -58,7 +58,7 @@ network. A network function (--profile nf) has an instance id, a home domain and
 	f.StringVar(&n.serial, "serial", "", "the device's serial; not used with profile nf")
 	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example in lower case, or none with profile iot)")
 	f.StringVar(&n.out, "out", "", "directory for key.pem and cert.pem; existing files are never overwritten")
-	f.StringVar(&n.kind, "key", "p256", "key type: p256, p384, ed25519, rsa3072")
+	f.StringVar(&n.kind, "key", "p256", input.KeyKindHelp())
 	f.StringVar(&n.hardware, "hardware-type", "", "with profile iot: the hardware type (hwType of RFC 4108), a dotted OID")
 	f.StringVar(&n.instance, "instance", "", "with profile nf: the instance id, a version 4 UUID (default: a random one)")
 	f.StringSliceVar(&n.nfTypes, "nf-type", nil, "with profile nf: a type of network function, such as AMF; may be repeated")
@@ -76,7 +76,7 @@ func (n *deviceNew) run(stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	k, err := input.Named("kind of key", n.kind, input.KeyKinds)
+	k, err := input.Named("kind of key", n.kind, input.KeyKinds())
 	if err != nil {
 		return err
 	}

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,7 +33,7 @@ const (
 func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List devices by vendor, holder, batch, status or expiry",
+		Short: "List devices by vendor, holder, batch, status, algorithm or expiry",
 		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters.
 
 The list is reported by the node and is not verified. It comes from the index of the node's web console, which can be
@@ -49,6 +51,7 @@ The command prints one page. If there are more, it prints the value of --before 
 	flags.String("holder", "", "name of the organisation that holds the devices")
 	flags.String("batch", "", "id of the batch that the devices were published in")
 	flags.String("status", "", "good, suspended, revoked, retired or expired")
+	flags.String("algorithm", "", "algorithm of the devices' current keys, such as P-256 or ML-DSA-44")
 	flags.String("expires-after", "", "earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
 	flags.String("expires-before", "", "list only devices that expire before this date or time")
 	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
@@ -60,7 +63,7 @@ The command prints one page. If there are more, it prints the value of --before 
 			return err
 		}
 		query := url.Values{}
-		for _, name := range []string{"vendor", "holder", "batch", "status", "expires-after", "expires-before", "limit", "before"} {
+		for _, name := range []string{"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit", "before"} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
 		page, err := fetchInventory(cmd.Context(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
@@ -116,14 +119,17 @@ func inventoryAt(ctx context.Context, address string) (*console.Inventory, error
 
 // printInventory prints the table to out, and what else the user should know to notes.
 func printInventory(out, notes io.Writer, page *console.Inventory) error {
-	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "EXPIRES", "LOG INDEX", "BATCH")
+	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "ALGORITHM", "EXPIRES", "LOG INDEX", "BATCH")
 	for _, d := range page.Devices {
-		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Expires.Format(time.DateOnly), d.LogIndex, d.Batch)
+		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Algorithm, d.Expires.Format(time.DateOnly), d.LogIndex, d.Batch)
 	}
 	if err := table.Print(out); err != nil {
 		return err
 	}
 	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n", len(page.Devices), page.Total)
+	for _, name := range slices.Sorted(maps.Keys(page.Algorithms)) {
+		fmt.Fprintf(notes, "Matching devices with %s keys: %d.\n", name, page.Algorithms[name])
+	}
 	if page.Next != 0 {
 		fmt.Fprintln(notes, "For the next page, add --before", page.Next)
 	}

@@ -103,7 +103,7 @@ exit code is then 1. No existing batch or archive is overwritten.`,
 	f.StringVar(&m.keys, "keys", "", "the tar archive for the private keys")
 	f.StringArrayVar(&m.recipients, "encrypt-to", nil, "encrypt the archive to this age public key (age1...); may be repeated")
 	f.StringVar(&m.passphraseFile, "passphrase-file", "", "encrypt the archive with the first line of this file")
-	f.StringVar(&m.kind, "key", "p256", "key type: p256, p384, ed25519, rsa3072")
+	f.StringVar(&m.kind, "key", "p256", input.KeyKindHelp())
 	f.StringVar(&m.suffix, "dns-suffix", "", "a device without a DNS name gets <serial>.<suffix> if its profile needs one (default <org>.example)")
 	f.StringVar(&m.notBefore, "not-before", "", "start of the validity: a date or an RFC 3339 time (default now)")
 	f.StringVar(&m.notAfter, "not-after", "", "end of the validity: a date or an RFC 3339 time (default the latest that the profile allows)")
@@ -171,7 +171,7 @@ func (m *making) config() (cfg batch.MakeConfig, err error) {
 		return cfg, input.Usage(errors.New("--not-after must be in the future, and after --not-before"))
 	}
 	cfg = batch.MakeConfig{Template: t, DNSSuffix: cmp.Or(m.suffix, m.org+".example")}
-	cfg.KeyKind, err = input.Named("kind of key", m.kind, input.KeyKinds)
+	cfg.KeyKind, err = input.Named("kind of key", m.kind, input.KeyKinds())
 	return cfg, err
 }
 

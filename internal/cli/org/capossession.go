@@ -1,9 +1,6 @@
 package org
 
 import (
-	"crypto"
-	"crypto/rand"
-	"crypto/sha512"
 	"fmt"
 	"slices"
 
@@ -43,7 +40,7 @@ func exactlyOne(flags string, values ...string) error {
 // sign returns the CA's signature over message and its algorithm. file names the CA's certificate in errors.
 func (p *caPossession) sign(cert *profile.Authority, file string, message []byte) (alg int64, sig []byte, err error) {
 	if p.proof != "" {
-		if sig, err = input.ReadSmall(p.proof, 1024); err != nil {
+		if sig, err = input.ReadSmall(p.proof, profile.MaxSignature); err != nil {
 			return 0, nil, err
 		}
 		for _, alg := range []int64{cert.Key.COSE(), profile.NativeSignature} {
@@ -59,11 +56,6 @@ func (p *caPossession) sign(cert *profile.Authority, file string, message []byte
 	}
 	if spki, err := ca.SPKI(key.Public()); err != nil || string(spki) != string(cert.SPKI) {
 		return 0, nil, input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(p.key), file))
-	}
-	if cert.Key.Kind == profile.P521 { // transactions have no algorithm for this curve
-		digest := sha512.Sum512(message)
-		sig, err = key.Sign(rand.Reader, digest[:], crypto.SHA512)
-		return profile.NativeSignature, sig, err
 	}
 	signer, _, err := input.SignerOf(key, nil)
 	if err != nil {

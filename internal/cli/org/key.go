@@ -22,7 +22,7 @@ func newKey() *cobra.Command {
 func newKeyNew() *cobra.Command {
 	var kind, token string
 	cmd := &cobra.Command{
-		Use:   "new [--type p256|p384|ed25519|rsa3072] NAME",
+		Use:   "new [--type p256] NAME",
 		Short: "Generate a key pair",
 		Long: `Generate a key, and write it to NAME.key (PKCS #8 PEM, mode 0600) and NAME.pub (SubjectPublicKeyInfo PEM). Keep NAME.key
 secret. Proposals and registrations contain only the public key. The command creates missing directories and never
@@ -30,7 +30,7 @@ overwrites a file.`,
 		Example: "  quorate key new new-cells/admin-1",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
-			k, err := input.Named("key type", kind, input.KeyKinds)
+			k, err := input.Named("key type", kind, input.KeyKinds())
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ overwrites a file.`,
 			return report(cmd, keys[0], "%s  %s  key id %s", keys[0].Private, keys[0].Public, keys[0].ID)
 		},
 	}
-	cmd.Flags().StringVar(&kind, "type", "p256", "p256, p384, ed25519 or rsa3072; a line key cannot be RSA")
+	cmd.Flags().StringVar(&kind, "type", "p256", input.KeyKindHelp()+"; a line key cannot be RSA, and only devices have SM2 keys")
 	cli.TokenFlag(cmd, &token)
 	cli.JSONFlag(cmd)
 	return cmd

@@ -279,7 +279,11 @@ func (s *Session) Terms(mode ledger.Mode, parties ...ledger.OrgID) (t offer.Term
 // WriteOffer writes the operations to the --offer file with the signatures of the session's keys, and prints who else
 // must sign. It returns Offered if it succeeds.
 func (s *Session) WriteOffer(bodies [][]byte, mode ledger.Mode, parties ...ledger.OrgID) error {
-	return s.WriteTransactions(offer.Split(bodies, mode), mode, parties...)
+	terms, err := s.Terms(mode, parties...)
+	if err != nil {
+		return err
+	}
+	return s.write(terms, offer.Split(bodies, mode, len(terms.Signers)))
 }
 
 // WriteTransactions is like WriteOffer for operations that are already divided into transactions.
@@ -288,6 +292,10 @@ func (s *Session) WriteTransactions(transactions [][][]byte, mode ledger.Mode, p
 	if err != nil {
 		return err
 	}
+	return s.write(terms, transactions)
+}
+
+func (s *Session) write(terms offer.Terms, transactions [][][]byte) error {
 	f, err := offer.New(terms, transactions...)
 	if err != nil {
 		return input.Usage(err)
