@@ -1,0 +1,164 @@
+package enrolment
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// algorithmsPrelude has the functions of this file's scripts.
+const algorithmsPrelude = `
+LINE="--signer q/orgs/acme-cells/line.key"
+# decide JSON has the only member decide on an operation.
+decide() {
+	echo "{\"operations\": [$1]}" > proposal.json
+	quorate gov propose --approve --signer ${GOVERNANCE:-q/orgs/ca-a/governance.key} --title Test proposal.json
+}
+`
+
+// newOpenSSL4Shell is like newShell for one member. Its openssl is OpenSSL 4.
+func newOpenSSL4Shell(t *testing.T, flags ...string) *shell {
+	openssl := testtier.OpenSSL4(t)
+	s, _ := newShell(t, append(flags, "--members", "1")...)
+	bin := t.TempDir()
+	check(t, os.Symlink(openssl, filepath.Join(bin, "openssl")))
+	s.setenv("PATH", bin+":"+os.Getenv("PATH"))
+	return s
+}
+
+// TestFleetMigration runs the blocks of the page on post-quantum security.
+func TestFleetMigration(t *testing.T) {
+	t.Parallel()
+	s := newOpenSSL4Shell(t)
+	page, err := os.ReadFile("../../docs/concepts/post-quantum.md")
+	check(t, err)
+	_, section, _ := strings.Cut(string(page), "## Move a fleet")
+	blocks := regexp.MustCompile("(?s)```(?:sh|python)\n(.*?)```").FindAllStringSubmatch(section, 4)
+	list, rekey, enrol, rule := blocks[0][1], blocks[1][1], blocks[2][1], blocks[3][1]
+
+	s.run(`deliver 1; cmp_ir 1; mv 1 old`)
+	s.eventually(list, `(?s)ACME-1 +good +op-one +P-256 .*with P-256 keys: 1\.`)
+	did := regexp.MustCompile(`did:quorate:\S+`).FindString(s.run(`quorate explain old/cert.pem`))
+
+	setRule := func(date string) {
+		check(t, os.WriteFile(s.path("rule.star"), []byte(strings.Replace(rule, "2051222400000", date, 1)), 0o644))
+	}
+	setRule("4102444800000")
+	s.run(`quorate rule try --last 10 rule.star`)
+	setRule("1000000000000")
+	s.run(algorithmsPrelude + `decide '{"admission-rule": {"file": "rule.star"}}'`)
+	s.fails(`(quorate device new --org acme-cells --serial ACME-2 --out 2 && quorate submit --signer q/orgs/acme-cells/line.key 2/cert.pem)`, `rule-refused`)
+
+	s.run(rekey + enrol)
+	s.run(`statuses new/operator.pem`, good)
+	s.run(`quorate history new/cert.pem`, `(?s)transfer.*rekey`)
+	s.run(`quorate did resolve `+did, `"kty": ?"AKP"`, `"alg": ?"ML-DSA-44"`)
+	s.eventually(`quorate device list --json --algorithm mldsa44`, `(?s)"algorithm": ?"ML-DSA-44".*"algorithms": ?\{\s*"ML-DSA-44": ?1\s*\}`)
+	s.run(list, `Showing 0 of 0`)
+	s.run(`curl -fsS $QUORATE_NODE/console/main/devices`, `(?s)ML-DSA-44.*ACME-1.*ML-DSA-44`)
+	s.fails(`quorate device list --algorithm dsa`, `bad-filter`)
+	s.fails(`openssl cmp -cmd ir -server $HTTP/.well-known/cmp -trusted $CA -cert new/cert.pem -key new/key.pem \
+		-extracerts new/cert.pem -subject /CN=anything -certout new/second.pem`, `key-not-accepted.*ML-DSA-44`)
+}
+
+// TestDevicesSign has OpenSSL create a CA and two devices for each algorithm, and uses every signature of theirs.
+func TestDevicesSign(t *testing.T) {
+	t.Parallel()
+	s := newOpenSSL4Shell(t)
+	s.run(algorithmsPrelude + `decide '{"organisation-change": {"organisation": "acme-cells", "sm2": true}}'
+		quorate contract new parking.star
+		quorate contract deploy parking.star --signer q/orgs/ca-a/governance.key
+		quorate key public q/orgs/op-one/service.key > service.pub
+		quorate service-key update --call parking $OPERATOR service.pub`)
+	for i, c := range []struct{ name, generate, digest, jwk string }{
+		{"ML-DSA-87", "ML-DSA-87", "", `"alg": ?"ML-DSA-87"`},
+		{"SM2", "SM2", "sm3", `"crv": ?"SM2"`},
+		{"P-521", "EC -pkeyopt ec_paramgen_curve:P-521", "sha512", `"crv": ?"P-521"`},
+		{"ML-DSA-44", "ML-DSA-44 -provparam ml-dsa.output_formats=seed-only", "", `"alg": ?"ML-DSA-44"`},
+		{"ML-DSA-65", "ML-DSA-65", "", `"alg": ?"ML-DSA-65"`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if i > 2 {
+				testtier.Soak(t)
+			}
+			s := &shell{t, s.dir, append(s.env, "A="+c.name, "GENERATE="+c.generate, "DIGEST="+c.digest, "BAY="+string(rune('1'+i)))}
+			s.run(algorithmsPrelude+`mkdir $A
+				for key in ca key second; do openssl genpkey -algorithm $GENERATE -out $A/$key.pem; done
+				openssl req -x509 -key $A/ca.pem -out $A/root.pem -days 30 -subj "/CN=$A CA" -addext keyUsage=critical,keyCertSign,cRLSign
+				openssl pkey -in $A/ca.pem -aes256 -passout pass:secret -out $A/encrypted.pem
+				QUORATE_KEY_PASSPHRASE=secret quorate ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key $A/encrypted.pem $A/root.pem
+				quorate ca responders --key $A/ca.pem $A/root.pem
+
+				# OpenSSL issues one certificate, and Quorate another from OpenSSL's request.
+				openssl req -new -key $A/key.pem -subj /serialNumber=ACME-$A |
+					openssl x509 -req -CA $A/root.pem -CAkey $A/ca.pem -days 20 -out $A/cert.pem
+				quorate submit --ca $A/root.pem --profile iot $LINE --signer $A/key.pem $A/cert.pem
+				openssl req -new -key $A/second.pem -subj /serialNumber=ACME-$A-2 -out $A/second.csr
+				quorate batch add --org acme-cells $LINE --profile iot --ca $A/root.pem --ca-key $A/ca.pem --out $A/lot.batch $A/second.csr
+				quorate batch submit $LINE $A/lot.batch
+				quorate batch receipt --receipts $A/lot.receipts --out $A/shipped ACME-$A-2
+				openssl verify -CAfile $A/root.pem $A/shipped/*.pem
+
+				quorate device transfer --to op-one $VENDOR $OPERATOR $A/cert.pem
+				quorate device claim --challenge $A/challenge $A/cert.pem
+				openssl pkeyutl -sign -rawin ${DIGEST:+-digest $DIGEST} -inkey $A/key.pem -in $A/challenge -out $A/proof
+				quorate device claim --proof $A/proof $OPERATOR $A/cert.pem
+				openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $A/new.key
+				openssl cmp -cmd ir -server $HTTP/.well-known/cmp -cert $A/cert.pem -key $A/key.pem -extracerts $A/root.pem \
+					-newkey $A/new.key -subject /CN=anything -trusted $CA -certout $A/op.pem
+
+				quorate contract call parking book bay=$BAY --submitter op-one --out $A/call
+				quorate contract sign $A/call --signer $A/key.pem
+				quorate contract call --signer q/orgs/op-one/service.key --signed $A/call
+				quorate did resolve $(quorate explain $A/cert.pem | grep -o 'did:quorate:\S*' | head -1)`, c.jwk)
+			s.run(`quorate revoke --reason keyCompromise --signer $A/key.pem $A/cert.pem
+				openssl ocsp -issuer $A/root.pem -cert $A/cert.pem -CAfile $A/root.pem -url $QUORATE_NODE/ocsp
+				quorate crl --key $A/ca.pem --out $A/crl.pem $A/root.pem
+				openssl verify -crl_check -CRLfile $A/crl.pem -CAfile $A/root.pem $A/cert.pem || true
+				quorate status $A/cert.pem || true`, revoked)
+		})
+	}
+}
+
+// TestOrganisationsWithMLDSA replaces the keys of a vendor, an operator and a member, and fills transactions with them.
+func TestOrganisationsWithMLDSA(t *testing.T) {
+	t.Parallel()
+	s := newOpenSSL4Shell(t, "--no-services")
+	s.run(algorithmsPrelude+`for name in one two line service next/governance; do quorate key new --type mldsa87 $name; done
+		quorate member change --rotate ca-a --keys next --out set
+		quorate member sign --signer next/governance.key --keys q/orgs/ca-a set
+		decide '{"member-set": {"file": "set"}}'
+
+		for name in one two; do quorate org agree --org acme-cells --out $name.admin $name.key; done
+		quorate org admins $VENDOR --org acme-cells --needed 2 --of 5 --add one.admin --add two.admin
+		ADMINS="--signer one.key --signer two.key"
+		quorate line register $ADMINS --org acme-cells --namespace serial:ACME- --namespace dns:acme-cells.example line.key
+		quorate service-key register --org acme-cells --right upload $ADMINS service.key
+
+		quorate batch make --org acme-cells --key mldsa44 --range ACME-001..ACME-130 --signer line.key --out lot.batch --keys keys.tar
+		quorate batch submit --signer service.key lot.batch
+		quorate revoke $ADMINS acme-cells/ACME-130
+
+		for key in mldsa65 mldsa87; do
+			quorate device new --org acme-cells --serial ACME-$key --key $key --out $key
+			openssl verify -check_ss_sig -CAfile $key/cert.pem $key/cert.pem
+			openssl pkey -in $key/key.pem -check -noout
+		done
+		openssl req -x509 -newkey ML-DSA-87 -nodes -keyout big.key -out big.pem -subj /serialNumber=ACME-mldsa87 \
+			-addext basicConstraints=critical,CA:FALSE -addext keyUsage=critical,digitalSignature \
+			-addext subjectAltName=DNS:big.acme-cells.example
+		quorate submit --signer line.key mldsa65/cert.pem mldsa87/cert.pem
+		quorate device rekey --new big.pem --new-key big.key --signer mldsa87/key.pem --signer line.key mldsa87/cert.pem
+		quorate status mldsa87/cert.pem || true
+		quorate status big.pem`, `(?s)verdict: revoked.*verdict: good`)
+	s.eventually(algorithmsPrelude+`GOVERNANCE=next/governance.key decide '{"organisation-change": {"organisation": "acme-cells", "sm2": true}}'`, ``)
+	s.run(`quorate device new --org acme-cells --serial ACME-sm2 --key sm2 --out sm2
+		openssl verify -check_ss_sig -CAfile sm2/cert.pem sm2/cert.pem
+		quorate submit --signer line.key sm2/cert.pem
+		quorate audit`)
+	s.fails(`(quorate key new --type mldsa44 bad/tls && quorate member change --rotate ca-a --keys bad --out bad/set)`, `TLS and OCSP clients cannot verify`)
+}
