@@ -155,7 +155,7 @@ func (r *request) devices() error {
 	}
 	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", number(page.Total).Text)
 	for _, k := range page.Keys {
-		r.figure(k.Kind.String(), number(k.Devices))
+		r.figure(r.T("%s keys", k.Kind.String()), number(k.Devices))
 	}
 	r.add("", "").Form = r.filterForm()
 	s := r.deviceTable("", page.Devices)

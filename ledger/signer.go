@@ -37,6 +37,6 @@ const digestSize = 34 // of a hash in CBOR
 // OperationsFor returns how many operations fit in an envelope with a number of signers whose keys are not known. The result
 // holds for ten keys of any kind, and for MaxSigners keys no larger than ML-DSA-44.
 func OperationsFor(signers int) int {
-	const fixed, perSigner, least = 128, 80 + profile.MaxSignature, 48
+	const fixed, perSigner, least = 128, 80 + profile.MaxSignature, 40
 	return min(max((MaxEnvelope-fixed-signers*perSigner)/digestSize, least), MaxOperations)
 }

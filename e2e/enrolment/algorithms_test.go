@@ -16,7 +16,7 @@ LINE="--signer q/orgs/acme-cells/line.key"
 # decide JSON has the only member decide on an operation.
 decide() {
 	echo "{\"operations\": [$1]}" > proposal.json
-	quorate gov propose --approve --signer ${GOVERNANCE:-q/orgs/ca-a/governance.key} --title Test proposal.json
+	quorate gov propose --approve --refuse-all --signer ${GOVERNANCE:-q/orgs/ca-a/governance.key} --title Test proposal.json
 }
 `
 
@@ -42,7 +42,8 @@ func TestFleetMigration(t *testing.T) {
 
 	s.run(`deliver 1; cmp_ir 1; mv 1 old`)
 	s.eventually(list, `(?s)ACME-1 +good +op-one +P-256 .*with P-256 keys: 1\.`)
-	did := regexp.MustCompile(`did:quorate:\S+`).FindString(s.run(`quorate explain old/cert.pem`))
+	const resolve = `quorate did resolve did:quorate:quorate.example:device:acme-cells:ACME-1`
+	s.run(resolve, `"crv": ?"P-256"`)
 
 	setRule := func(date string) {
 		check(t, os.WriteFile(s.path("rule.star"), []byte(strings.Replace(rule, "2051222400000", date, 1)), 0o644))
@@ -56,7 +57,7 @@ func TestFleetMigration(t *testing.T) {
 	s.run(rekey + enrol)
 	s.run(`statuses new/operator.pem`, good)
 	s.run(`quorate history new/cert.pem`, `(?s)transfer.*rekey`)
-	s.run(`quorate did resolve `+did, `"kty": ?"AKP"`, `"alg": ?"ML-DSA-44"`)
+	s.run(resolve, `"kty": ?"AKP"`, `"alg": ?"ML-DSA-44"`)
 	s.eventually(`quorate device list --json --algorithm mldsa44`, `(?s)"algorithm": ?"ML-DSA-44".*"algorithms": ?\{\s*"ML-DSA-44": ?1\s*\}`)
 	s.run(list, `Showing 0 of 0`)
 	s.run(`curl -fsS $QUORATE_NODE/console/main/devices`, `(?s)ML-DSA-44.*ACME-1.*ML-DSA-44`)
@@ -72,7 +73,8 @@ func TestDevicesSign(t *testing.T) {
 	s.run(algorithmsPrelude + `decide '{"organisation-change": {"organisation": "acme-cells", "sm2": true}}'
 		quorate contract new parking.star
 		quorate contract deploy parking.star --signer q/orgs/ca-a/governance.key
-		quorate key public q/orgs/op-one/service.key > service.pub
+		quorate key new --type mldsa65 service
+		quorate service-key register --org op-one --right call $OPERATOR service.key
 		quorate service-key update --call parking $OPERATOR service.pub`)
 	for i, c := range []struct{ name, generate, digest, jwk string }{
 		{"ML-DSA-87", "ML-DSA-87", "", `"alg": ?"ML-DSA-87"`},
@@ -107,14 +109,16 @@ func TestDevicesSign(t *testing.T) {
 				quorate device claim --challenge $A/challenge $A/cert.pem
 				openssl pkeyutl -sign -rawin ${DIGEST:+-digest $DIGEST} -inkey $A/key.pem -in $A/challenge -out $A/proof
 				quorate device claim --proof $A/proof $OPERATOR $A/cert.pem
-				openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $A/new.key
-				openssl cmp -cmd ir -server $HTTP/.well-known/cmp -cert $A/cert.pem -key $A/key.pem -extracerts $A/root.pem \
-					-newkey $A/new.key -subject /CN=anything -trusted $CA -certout $A/op.pem
+				openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $A/new.key -subj /CN=anything -out $A/new.csr
+				request="ir -newkey $A/new.key -subject /CN=anything"
+				[ $A != SM2 ] || request="p10cr -csr $A/new.csr -digest sm3"
+				openssl cmp -cmd $request -server $HTTP/.well-known/cmp -cert $A/cert.pem -key $A/key.pem -extracerts $A/root.pem \
+					-trusted $CA -certout $A/op.pem
 
 				quorate contract call parking book bay=$BAY --submitter op-one --out $A/call
 				quorate contract sign $A/call --signer $A/key.pem
-				quorate contract call --signer q/orgs/op-one/service.key --signed $A/call
-				quorate did resolve $(quorate explain $A/cert.pem | grep -o 'did:quorate:\S*' | head -1)`, c.jwk)
+				quorate contract call --signer service.key --signed $A/call
+				quorate did resolve did:quorate:quorate.example:device:acme-cells:ACME-$A`, c.jwk)
 			s.run(`quorate revoke --reason keyCompromise --signer $A/key.pem $A/cert.pem
 				openssl ocsp -issuer $A/root.pem -cert $A/cert.pem -CAfile $A/root.pem -url $QUORATE_NODE/ocsp
 				quorate crl --key $A/ca.pem --out $A/crl.pem $A/root.pem
@@ -161,4 +165,14 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 		quorate submit --signer line.key sm2/cert.pem
 		quorate audit`)
 	s.fails(`(quorate key new --type mldsa44 bad/tls && quorate member change --rotate ca-a --keys bad --out bad/set)`, `TLS and OCSP clients cannot verify`)
+}
+
+func TestServiceWithMLDSAKey(t *testing.T) {
+	testtier.Soak(t)
+	s := newOpenSSL4Shell(t, "--no-services")
+	s.useOwnService()
+	s.run(`quorate key new --type mldsa87 service; quorate $INIT $OPERATOR --service-key service.key`)
+	s.serve()
+	s.run(`deliver 1; cmp_ir 1`)
+	s.eventually(`statuses 1/op.pem`, good)
 }

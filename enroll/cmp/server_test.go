@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/asn1"
@@ -172,7 +171,7 @@ func TestRefusals(t *testing.T) {
 			d.bodyType, d.body = bodyP10CR, asn1.RawValue{FullBytes: csr}
 		}, reason.BadProofOfPossession, badPOP},
 		{"weak key", func(d *draft) {
-			*d.request() = *must(newCertReqMsg(d.cert.RawSubject, must(ecdsa.GenerateKey(elliptic.P224(), rand.Reader))))
+			*d.request() = *must(newCertReqMsg(d.cert.RawSubject, must(rsa.GenerateKey(rand.Reader, 1024))))
 		}, reason.KeyNotAccepted, badCertTemplate},
 		{"two requests", func(d *draft) { d.body = []certReqMsg{*d.request(), *d.request()} }, reason.RequestUnsupported, badRequest},
 		{"malformed body", func(d *draft) { d.body = 7 }, reason.RequestMalformed, badDataFormat},
