@@ -67,10 +67,17 @@ func (r *request) proposals() error {
 			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
 			break
 		}
-		s.row(text(p.Title).to(r.proposalPath(p.entry)), r.proposalBadge(p), r.approvals(p), r.memberName(p.Member),
+		s.row(text(p.Title).to(r.proposalPath(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
 			timestamp(p.Proposed.Time()), r.entryLink(p.entry))
 	}
 	return nil
+}
+
+func (r *request) proposer(p proposal) cell {
+	if p.Organisation != nil {
+		return r.orgLink(*p.Organisation)
+	}
+	return r.memberName(p.Member)
 }
 
 func (r *request) proposal() error {
@@ -81,7 +88,7 @@ func (r *request) proposal() error {
 	}
 	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), clean(p.Title), r.proposalBadge(p)
 	s := r.add("Summary", "half")
-	r.fact(s, "Proposed by", r.memberName(p.Member))
+	r.fact(s, "Proposed by", r.proposer(p))
 	r.fact(s, "Proposed", timestamp(p.Proposed.Time()))
 	r.fact(s, "Approvals", r.approvals(p))
 	if p.State == ledger.ProposalOpen {

@@ -42,6 +42,12 @@ type Propose struct {
 // day. They need no vote, and every member keeps them for ever.
 const MaxDailyTexts = 1024
 
+// Limits on the contracts that an organisation's admins propose.
+const (
+	MaxAdminTexts     = 32 // proposals and parts of sources in a UTC day
+	MaxAdminProposals = 4  // open or waiting proposals
+)
+
 // Work returns the work of loading the contracts and admission rules in a proposal. It is the worst case for their
 // sizes, so it does not depend on the state or on a cache. The proposal's transaction must declare at least this much.
 func (p *Propose) Work() (work uint64) {
@@ -160,7 +166,7 @@ func (s ProposalState) Live() bool { return s == ProposalOpen || s == ProposalWa
 // A ProposalRecord is a proposal with its votes and outcome. Its key is the proposal's u64 log index.
 type ProposalRecord struct {
 	Propose
-	Member   uint64        `cbor:"20,keyasint"` // number of the proposing member; 0 if a finding opened it
+	Member   uint64        `cbor:"20,keyasint"` // number of the proposing member; 0 if a finding or Organisation opened it
 	Digest   Hash          `cbor:"21,keyasint"` // SHA-256 of its operation body
 	Proposed Millis        `cbor:"22,keyasint"` // block time
 	State    ProposalState `cbor:"23,keyasint"`
@@ -174,6 +180,8 @@ type ProposalRecord struct {
 	Needed uint64      `cbor:"29,keyasint"`           // approvals required, as of the last vote
 	// Signatures has the signatures on the proposed member set from the members that currently approve it.
 	Signatures []MemberSignature `cbor:"30,keyasint,omitempty"`
+	// Organisation is set if that organisation's admins proposed a contract.
+	Organisation *OrgID `cbor:"31,keyasint,omitempty"`
 }
 
 // Due returns the block time at which an approved proposal takes effect.

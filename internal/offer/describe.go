@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -92,6 +93,19 @@ func (d *Directory) describe(op any) (*Description, error) {
 		return describePlan(op), nil
 	case *ledger.Appoint:
 		return d.appointment(op), nil
+	case *ledger.Source:
+		x := summary("store %d bytes of a contract's source", len(op.Text))
+		x.add("part", "%x", ledger.Sum(op.Text))
+		for line := range strings.Lines(string(op.Text)) {
+			x.add("|", "%s", strings.TrimSuffix(line, "\n"))
+		}
+		return x, nil
+	case *ledger.Propose:
+		if x := describeDeployment(op); x != nil {
+			return x, nil
+		}
+	case *ledger.Withdraw:
+		return summary("withdraw proposal %d", op.Proposal), nil
 	case *ledger.Namespace:
 		if op.Parent != nil {
 			return d.delegation(op), nil
@@ -106,6 +120,21 @@ func (d *Directory) describe(op any) (*Description, error) {
 		}
 	}
 	return nil, reason.New(reason.OfferUnsupported, "an operation of type %s", strings.TrimPrefix(fmt.Sprintf("%T", op), "*ledger."))
+}
+
+// describeDeployment describes a proposal that installs one contract. It returns nil for any other proposal.
+func describeDeployment(p *ledger.Propose) *Description {
+	_, args, _ := ledger.ParseBody(p.Bodies[0])
+	d, ok := args.(*ledger.Deploy)
+	if !ok || len(p.Bodies) > 1 || len(d.Parts) == 0 {
+		return nil
+	}
+	x := summary("propose version %d of contract %s to the members", d.Version, d.Name)
+	x.add("title", "%s", p.Title)
+	x.add("parts", "%x", d.Parts)
+	parameters, _ := contract.DecodeValue(d.Parameters) // The ledger refuses parameters that do not decode.
+	x.add("parameters", "%v", parameters)
+	return x
 }
 
 // device adds the details of the device that an operation acts on.

@@ -49,7 +49,7 @@ type File struct {
 func New(t Terms, transactions ...[][]byte) (*File, error) {
 	var data []byte
 	for _, bodies := range transactions {
-		tx := ledger.Tx{Channel: t.Channel, Mode: t.Mode, Expiry: ledger.MillisOf(t.Expiry)}
+		tx := ledger.Tx{Channel: t.Channel, Mode: t.Mode, Expiry: ledger.MillisOf(t.Expiry), Work: ledger.ProposalWork(bodies)}
 		rand.Read(tx.Nonce[:])
 		data = append(data, ledger.NewOffer(tx, bodies, t.Signers).Format()...)
 	}

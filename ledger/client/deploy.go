@@ -20,57 +20,75 @@ const proposalLife = 14 * 24 * time.Hour
 // members' governance keys: the first proposes, and all approve. It returns the index of the proposal, on which the
 // other members vote if these are not a quorum.
 func (c *Client) Deploy(ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer) (proposal uint64, err error) {
-	bodies, parts := ledger.SplitSource(source)
-	d := &ledger.Deploy{Name: name, Version: 1, Parts: parts}
-	if d.Parameters, err = contract.EncodeValue(parameters); err != nil {
-		return 0, reason.New(reason.BadArguments, "%v", err)
-	}
-	if err := d.Check(); err != nil {
-		return 0, reason.New(reason.BadContract, "%v", err)
-	}
 	if len(keys) == 0 {
 		return 0, errNoKey
 	}
-	current, err := ledger.ReadContract(ledger.RecordsOf(ctx, c), name)
+	parts, body, err := c.Deployment(ctx, name, source, parameters)
 	if err != nil {
 		return 0, err
+	}
+	if _, err := c.operateAll(ctx, parts, keys[0]); err != nil {
+		return 0, fmt.Errorf("storing the source: %w", err)
+	}
+	return c.proposeAndApprove(ctx, body, keys)
+}
+
+// Deployment returns the encoded operations that store a contract's source, and the one that then proposes to install
+// or upgrade it. They need two transactions. One member's governance key signs them, or enough admins of any organisation.
+func (c *Client) Deployment(ctx context.Context, name string, source []byte, parameters map[string]any) (parts [][]byte, proposal []byte, err error) {
+	d := &ledger.Deploy{Name: name, Version: 1}
+	parts, d.Parts = ledger.SplitSource(source)
+	if d.Parameters, err = contract.EncodeValue(parameters); err != nil {
+		return nil, nil, reason.New(reason.BadArguments, "%v", err)
+	}
+	if err := d.Check(); err != nil {
+		return nil, nil, reason.New(reason.BadContract, "%v", err)
+	}
+	current, err := ledger.ReadContract(ledger.RecordsOf(ctx, c), name)
+	if err != nil {
+		return nil, nil, err
 	}
 	title := "Deploy contract " + name
 	if current != nil {
 		d.Version = current.Version + 1
 		title = fmt.Sprintf("Upgrade contract %s to version %d", name, d.Version)
 	}
-	if _, err := c.operateAll(ctx, bodies, keys[0]); err != nil {
-		return 0, fmt.Errorf("storing the source: %w", err)
-	}
-	return c.proposeDeployment(ctx, title, d, keys)
+	proposal, err = c.deploymentProposal(ctx, title, d)
+	return parts, proposal, err
 }
 
 // Pause proposes to pause a contract, or to resume it if paused is false. Its keys and result are those of Deploy.
 func (c *Client) Pause(ctx context.Context, name string, paused bool, keys ...ledger.Signer) (proposal uint64, err error) {
+	if len(keys) == 0 {
+		return 0, errNoKey
+	}
 	title := "Resume contract " + name
 	if paused {
 		title = "Pause contract " + name
 	}
-	return c.proposeDeployment(ctx, title, &ledger.Deploy{Name: name, Paused: paused}, keys)
+	body, err := c.deploymentProposal(ctx, title, &ledger.Deploy{Name: name, Paused: paused})
+	if err != nil {
+		return 0, err
+	}
+	return c.proposeAndApprove(ctx, body, keys)
 }
 
 var errNoKey = errors.New("no key to sign with")
 
-func (c *Client) proposeDeployment(ctx context.Context, title string, d *ledger.Deploy, keys []ledger.Signer) (uint64, error) {
-	if len(keys) == 0 {
-		return 0, errNoKey
-	}
+func (c *Client) deploymentProposal(ctx context.Context, title string, d *ledger.Deploy) ([]byte, error) {
 	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)}, Expires: ledger.MillisOf(c.cfg.Now().Add(proposalLife))}
 	rand.Read(p.Nonce[:])
 	if !d.Paused {
 		channel, err := c.channelRecord(ctx)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		p.Hold = channel.Hold
 	}
-	body := ledger.EncodeBody(ledger.OpPropose, p)
+	return ledger.EncodeBody(ledger.OpPropose, p), nil
+}
+
+func (c *Client) proposeAndApprove(ctx context.Context, body []byte, keys []ledger.Signer) (uint64, error) {
 	proposal, err := c.operateAll(ctx, [][]byte{body}, keys[0])
 	if err != nil {
 		return 0, fmt.Errorf("proposing: %w", err)

@@ -3,51 +3,114 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// source validates an operation that stores part of a contract's source. Only members may store one.
-func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, error) {
-	by, _, ok := val.fold.st.voters(tx.Tx.Signers)
-	if !ok {
-		return refuse(reason.New(reason.NotAMember, "")), nil
-	}
-	if no := val.fold.st.registry.checkNotSuspended(by); no != nil {
-		return refuse(no), nil
-	}
-	e.Members = by
-	return val.checkTextQuota(tx)
+// An author is who signed a proposal, a withdrawal or a part of a source: members, or else one organisation's admins.
+type author struct {
+	members      []uint64
+	organisation *ledger.OrgID
 }
 
-func (f *folder) source(a *ledger.Source) error {
+// authorOf returns the author that the signers stand for, or why they stand for none.
+func (s *State) authorOf(signers []ledger.Hash) (author, *reason.Error) {
+	if by, _, ok := s.voters(signers); ok {
+		return author{members: by}, nil
+	}
+	first := s.registry.keys[signers[0]]
+	if first == nil || s.registry.admins(first.Owner, signers) != uint64(len(signers)) {
+		return author{}, reason.New(reason.NotAMember, "")
+	}
+	if !s.enoughAdmins(first.Owner, signers) {
+		return author{}, reason.New(reason.NotAuthorised, "")
+	}
+	return author{organisation: new(first.Owner)}, nil
+}
+
+// checkStanding refuses an author that is suspended.
+func (a author) checkStanding(r *registry) *reason.Error {
+	if a.organisation != nil && r.orgs[*a.organisation].State != ledger.OrgActive {
+		return reason.New(reason.OrganisationState, "")
+	}
+	return r.checkNotSuspended(a.members)
+}
+
+// record writes the author into the effects of its operation.
+func (a author) record(e *ledger.Effects) {
+	if e.Members, e.Owner = a.members, a.organisation; a.organisation != nil {
+		e.Authority = ledger.ByOwner
+	}
+}
+
+// recorded reports whether the effects name this author.
+func (a author) recorded(e *ledger.Effects) bool {
+	return slices.Equal(a.members, e.Members) && sameOrganisation(a.organisation, e.Owner)
+}
+
+// made reports whether the author made a proposal.
+func (a author) made(p *ledger.ProposalRecord) bool {
+	if a.organisation != nil {
+		return sameOrganisation(a.organisation, p.Organisation)
+	}
+	return len(a.members) == 1 && a.members[0] == p.Member
+}
+
+func sameOrganisation(a, b *ledger.OrgID) bool { return a == b || a != nil && b != nil && *a == *b }
+
+// textCounters returns the keys of the daily counters that a text counts against, and their limit. An organisation has
+// one counter, because its admins can replace their keys.
+func (a author) textCounters(signers []ledger.Hash) ([]ledger.Hash, uint64) {
+	if a.organisation != nil {
+		return []ledger.Hash{ledger.Sum(append([]byte("quorate/texts\n"), a.organisation[:]...))}, ledger.MaxAdminTexts
+	}
+	return signers, ledger.MaxDailyTexts
+}
+
+// source validates an operation that stores part of a contract's source.
+func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, error) {
+	by, no := val.fold.st.authorOf(tx.Tx.Signers)
+	if no == nil {
+		no = by.checkStanding(val.fold.st.registry)
+	}
+	if no != nil {
+		return refuse(no), nil
+	}
+	by.record(e)
+	return val.checkTextQuota(by, tx)
+}
+
+func (f *folder) source(a *ledger.Source, e *ledger.Effects) error {
 	id := ledger.Sum(a.Text)
 	f.st.put(ledger.RecordSource, id[:], a)
 	if f.head.Height == 0 {
 		return nil
 	}
-	return f.countText()
+	return f.countText(author{organisation: e.Owner})
 }
 
-// checkTextQuota checks that each signer may store another proposal or part of a source today.
-func (val *validator) checkTextQuota(tx *ledger.Parsed) (*outcome, error) {
-	for _, id := range tx.Tx.Signers {
+// checkTextQuota checks that the author may store another proposal or part of a source today.
+func (val *validator) checkTextQuota(by author, tx *ledger.Parsed) (*outcome, error) {
+	counters, limit := by.textCounters(tx.Tx.Signers)
+	for _, id := range counters {
 		u, err := val.fold.st.usage(id[:], val.header.Time.Day())
 		if err != nil {
 			return nil, err
 		}
-		if u.Published >= ledger.MaxDailyTexts {
+		if u.Published >= limit {
 			return refuse(reason.New(reason.QuotaDay, "")), nil
 		}
 	}
 	return nil, nil
 }
 
-// countText counts a proposal or a part of a source for each signer of the current transaction.
-func (f *folder) countText() error {
-	for _, id := range f.tx.Tx.Signers {
+// countText counts a proposal or a part of a source for the author of the current transaction.
+func (f *folder) countText(by author) error {
+	counters, _ := by.textCounters(f.tx.Tx.Signers)
+	for _, id := range counters {
 		u, err := f.st.usage(id[:], f.head.Time.Day())
 		if err != nil {
 			return err
@@ -56,6 +119,15 @@ func (f *folder) countText() error {
 		f.st.setUsage(id[:], u)
 	}
 	return nil
+}
+
+// onlyInstalls reports whether a proposal only installs or upgrades contracts.
+func onlyInstalls(p *ledger.Propose) bool {
+	return !slices.ContainsFunc(p.Bodies, func(raw []byte) bool {
+		_, args, _ := ledger.ParseBody(raw)
+		d, ok := args.(*ledger.Deploy)
+		return !ok || len(d.Parts) == 0
+	})
 }
 
 // deployKind returns how members decide on a deployment. A pause takes effect at once.

@@ -200,7 +200,7 @@ func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
 	switch {
 	case p == nil:
 		return e.st.notOpen(a.Proposal)
-	case p.Member == 0:
+	case p.Member == 0 && p.Organisation == nil:
 		return reason.New(reason.NotTheProposer, "a misbehaviour report opened this proposal; reject it or let it expire"), nil
 	}
 	rec := *p

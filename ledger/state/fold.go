@@ -157,7 +157,7 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 	case *ledger.CallRightChange:
 		err = f.changeCallRight(a)
 	case *ledger.Source:
-		err = f.source(a)
+		err = f.source(a, &l.Effects)
 	case *ledger.Deploy:
 		err = f.deployInGenesis(a, at)
 	case *ledger.Manifest:

@@ -40,32 +40,28 @@ func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool
 // propose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
 func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledger.Effects) (*outcome, error) {
 	s := val.fold.st
-	by, m, ok := s.voters(tx.Tx.Signers)
-	if !ok || len(by) != 1 {
-		return refuse(reason.New(reason.NotAMember, "")), nil
+	by, no := s.authorOf(tx.Tx.Signers)
+	if len(by.members) > 1 || by.members == nil && !onlyInstalls(p) {
+		no = reason.New(reason.NotAMember, "")
 	}
-	if no := s.registry.checkNotSuspended(by); no != nil {
+	if no == nil {
+		no = by.checkStanding(s.registry)
+	}
+	if no != nil {
 		return refuse(no), nil
 	}
 	if p.Expires <= val.header.Time || p.Expires > val.header.Time+ledger.MaxProposalAhead {
 		return refuse(reason.New(reason.ProposalTooFar, "")), nil
 	}
-	own, all := 0, 0
-	for _, other := range s.registry.proposals {
-		switch other.Member {
-		case by[0]:
-			own++
-			fallthrough
-		default:
-			all++
-		case 0: // opened by a finding; there is at most one per member
-		}
-	}
-	if own >= ledger.MaxOwnProposals || all >= ledger.MaxLiveProposals && own > 0 {
+	if !s.registry.mayPropose(by) {
 		return refuse(reason.New(reason.TooManyProposals, "")), nil
 	}
-	if no, err := val.checkTextQuota(tx); no != nil || err != nil {
+	if no, err := val.checkTextQuota(by, tx); no != nil || err != nil {
 		return no, err
+	}
+	m, err := s.Members()
+	if err != nil {
+		return nil, err
 	}
 	need, no := s.registry.ballotOf(p, m, &s.channel)
 	switch {
@@ -81,7 +77,7 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	}
 	attempt := val.fold.fork(len(p.Bodies)) // a dry run
 	attempt.dryRun = true
-	no, err := attempt.enact(&ledger.ProposalRecord{Propose: *p, Member: by[0]}, provenance{leaf: at, decision: at})
+	no, err = attempt.enact(by.proposal(p), provenance{leaf: at, decision: at})
 	if no == nil && err == nil {
 		no, err = compile(p, val.facts)
 	}
@@ -91,8 +87,35 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	if no != nil {
 		return refuse(no), err
 	}
-	e.Members = by
+	by.record(e)
 	return nil, err
+}
+
+// proposal returns the record of a proposal by this author.
+func (a author) proposal(p *ledger.Propose) *ledger.ProposalRecord {
+	rec := &ledger.ProposalRecord{Propose: *p, Organisation: a.organisation}
+	if len(a.members) > 0 {
+		rec.Member = a.members[0]
+	}
+	return rec
+}
+
+// mayPropose reports whether the author is within the limits on pending proposals. Members and other organisations are
+// counted apart, and an author that has none may always add one.
+func (r *registry) mayPropose(by author) bool {
+	own, all, limit := 0, 0, ledger.MaxOwnProposals
+	if by.organisation != nil {
+		limit = ledger.MaxAdminProposals
+	}
+	for _, other := range r.proposals {
+		if by.made(other) {
+			own++
+		}
+		if by.organisation != nil && other.Organisation != nil || by.organisation == nil && other.Member != 0 {
+			all++
+		}
+	}
+	return own < limit && (all < ledger.MaxLiveProposals || own == 0)
 }
 
 // vote validates a vote.
@@ -167,19 +190,19 @@ func (s *State) notOpen(leaf uint64) (*reason.Error, error) {
 // withdraw validates the withdrawal of an open or waiting proposal by its proposer.
 func (val *validator) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.Effects) (*outcome, error) {
 	s := val.fold.st
-	by, _, ok := s.voters(tx.Tx.Signers)
-	if !ok {
-		return refuse(reason.New(reason.NotAMember, "")), nil
+	by, no := s.authorOf(tx.Tx.Signers)
+	if no != nil {
+		return refuse(no), nil
 	}
 	p := s.registry.proposals[w.Proposal]
 	if p == nil {
 		_, no, err := s.openProposal(w.Proposal)
 		return no, err
 	}
-	if len(by) != 1 || by[0] != p.Member {
+	if !by.made(p) {
 		return refuse(reason.New(reason.NotTheProposer, "")), nil
 	}
-	e.Members = by
+	by.record(e)
 	return nil, nil
 }
 
@@ -208,12 +231,17 @@ func (val *validator) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledg
 
 // governed applies a proposal, vote or withdrawal.
 func (f *folder) governed(l *ledger.OpLeaf, args any, at uint64) error {
-	by, m, ok := f.st.voters(f.tx.Tx.Signers)
-	if !ok || !slices.Equal(by, l.Effects.Members) {
+	signed, no := f.st.authorOf(f.tx.Tx.Signers)
+	if _, votes := args.(*ledger.Vote); no != nil || !signed.recorded(&l.Effects) || votes && signed.members == nil {
 		return fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadLeaves)
 	}
-	if _, ends := args.(*ledger.Withdraw); !ends && f.st.registry.checkNotSuspended(by) != nil {
+	if _, ends := args.(*ledger.Withdraw); !ends && signed.checkStanding(f.st.registry) != nil {
 		return fmt.Errorf("%w: signed by a member that is suspended", ErrBadLeaves)
+	}
+	by := signed.members
+	m, err := f.st.Members()
+	if err != nil {
+		return err
 	}
 	f.cloneRegistry()
 	switch a := args.(type) {
@@ -222,9 +250,11 @@ func (f *folder) governed(l *ledger.OpLeaf, args any, at uint64) error {
 		if no != nil {
 			return fmt.Errorf("%w: %w", ErrBadLeaves, no)
 		}
-		f.putProposal(at, &ledger.ProposalRecord{Propose: *a, Member: by[0], Digest: ledger.Sum(l.Body), Proposed: l.Effects.Time,
-			State: ledger.ProposalOpen, Votes: []ledger.MemberVote{}, Needed: need.threshold})
-		return f.countText()
+		rec := signed.proposal(a)
+		rec.Digest, rec.Proposed, rec.State = ledger.Sum(l.Body), l.Effects.Time, ledger.ProposalOpen
+		rec.Votes, rec.Needed = []ledger.MemberVote{}, need.threshold
+		f.putProposal(at, rec)
+		return f.countText(signed)
 	case *ledger.Withdraw:
 		p := f.st.registry.proposals[a.Proposal]
 		if p == nil {

@@ -13,12 +13,13 @@ import (
 // Proposal describes the log entry of a proposal.
 type Proposal struct {
 	Title      string      `json:"title"`
-	Member     uint64      `json:"member"`     // the proposer's number; 0 if a finding created it
-	Digest     string      `json:"digest"`     // hash of the operation body, hex; votes refer to it
-	Operations []Operation `json:"operations"` // they take effect together
-	Expires    time.Time   `json:"expires"`    // end of voting
-	Hold       uint64      `json:"hold_ms"`    // delay between approval and effect, in milliseconds
-	Time       time.Time   `json:"time"`       // block time
+	Member     uint64      `json:"member"`                 // the proposer's number; 0 if a finding or an organisation created it
+	By         string      `json:"organisation,omitempty"` // id of the organisation whose admins proposed a contract
+	Digest     string      `json:"digest"`                 // hash of the operation body, hex; votes refer to it
+	Operations []Operation `json:"operations"`             // they take effect together
+	Expires    time.Time   `json:"expires"`                // end of voting
+	Hold       uint64      `json:"hold_ms"`                // delay between approval and effect, in milliseconds
+	Time       time.Time   `json:"time"`                   // block time
 }
 
 // Operation describes one operation of a proposal.
@@ -76,6 +77,7 @@ type ProposalTitle struct {
 	Leaf     uint64    `json:"leaf"`
 	Title    string    `json:"title"`
 	Member   uint64    `json:"member"`
+	By       string    `json:"organisation,omitempty"` // as in Proposal
 	Digest   string    `json:"digest"`
 	Approve  []uint64  `json:"approve"` // members, by number
 	Reject   []uint64  `json:"reject"`
@@ -86,7 +88,7 @@ type ProposalTitle struct {
 // Row returns the proposal's summary.
 func (p *ProposalPage) Row() ProposalTitle {
 	x := p.Proposal.Proposal
-	out := ProposalTitle{Leaf: p.Proposal.Leaf, Title: x.Title, Member: x.Member, Digest: x.Digest, Approve: []uint64{}, Reject: []uint64{}, Expires: x.Expires, Standing: p.Standing}
+	out := ProposalTitle{Leaf: p.Proposal.Leaf, Title: x.Title, Member: x.Member, By: x.By, Digest: x.Digest, Approve: []uint64{}, Reject: []uint64{}, Expires: x.Expires, Standing: p.Standing}
 	last := map[uint64]string{} // a member that changed its vote can appear in two entries
 	for _, v := range p.Votes {
 		for _, m := range v.Vote.Members {
@@ -112,10 +114,20 @@ func proposer(op *ledger.OpLeaf) uint64 {
 	return 0
 }
 
+func proposingOrganisation(id *ledger.OrgID) string {
+	if id == nil {
+		return ""
+	}
+	return id.String()
+}
+
 func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpLeaf) *Proposal {
 	digest := ledger.Sum(op.Body)
 	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: jsonTime(p.Expires), Hold: uint64(p.Hold),
 		Time: jsonTime(op.Effects.Time)}
+	if len(op.Effects.Members) == 0 {
+		out.By = proposingOrganisation(op.Effects.Owner)
+	}
 	seed := ledger.ProposalSeed(p.Nonce, out.Member)
 	for i, body := range p.Bodies {
 		o := Operation{Body: body}
@@ -146,7 +158,7 @@ func DescribeStanding(p *ledger.ProposalRecord) Standing {
 
 // DescribeProposal returns the summary of the proposal at the log index leaf.
 func DescribeProposal(leaf uint64, p *ledger.ProposalRecord) ProposalTitle {
-	t := ProposalTitle{Leaf: leaf, Title: p.Title, Member: p.Member, Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
+	t := ProposalTitle{Leaf: leaf, Title: p.Title, Member: p.Member, By: proposingOrganisation(p.Organisation), Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
 		Expires: jsonTime(p.Expires), Standing: DescribeStanding(p)}
 	for _, v := range p.Votes {
 		switch v.Choice {

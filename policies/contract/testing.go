@@ -22,8 +22,11 @@ type TestResult struct {
 	Work    uint64   `json:"work"`              // of the test's most expensive call
 }
 
+// ErrNoTests means that a contract has no tests.
+var ErrNoTests = errors.New("no function's name starts with " + testPrefix)
+
 // RunTests runs the functions of a contract whose names start with test_, in source order, each on a new ledger in
-// memory. The filename appears in messages. The error reports a contract that does not load or has no tests.
+// memory. The filename appears in messages. The error reports a contract that does not load, or wraps ErrNoTests.
 func RunTests(filename string, source []byte) ([]TestResult, error) {
 	r := newRuntime()
 	deployed, err := r.load(sourceName, source, false)
@@ -41,7 +44,7 @@ func RunTests(filename string, source []byte) ([]TestResult, error) {
 		}
 	}
 	if len(tests) == 0 {
-		return nil, fmt.Errorf("%s: no function's name starts with %s", filename, testPrefix)
+		return nil, fmt.Errorf("%s: %w", filename, ErrNoTests)
 	}
 	slices.SortFunc(tests, func(a, b *starlark.Function) int { return cmp.Compare(a.Position().Line, b.Position().Line) })
 	var results []TestResult

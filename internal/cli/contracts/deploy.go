@@ -3,9 +3,11 @@ package contracts
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,21 +26,25 @@ const governanceKeysHelp = "a member's governance key; the first proposes, and e
 
 func newDeploy() *cobra.Command {
 	var name string
-	var signers []string
+	var ignoreTests bool
+	var f signing.Flags
 	cmd := &cobra.Command{
 		Use:   "deploy --signer KEY... FILE [PARAMETER=VALUE...]",
 		Short: "Propose to install or upgrade a contract",
-		Long: `Store a contract's source on the ledger, propose its deployment, and approve the proposal. The other members read
-the source with "quorate gov show" and vote. If a contract with this name exists, it is upgraded and keeps its values
-and roles.`,
+		Long: `Run a contract's tests, store its source on the ledger and propose its deployment. The members read the source with
+"quorate gov show" and vote. If a contract with this name exists, it is upgraded and keeps its values and roles.
+
+The signers are either members' governance keys, which also approve the proposal, or the admins of any organisation.
+Only admins can use --offer.`,
 		Example: "  quorate contract deploy parking.star --signer orgs/ca-a/governance.key",
 		Args:    cli.Args(cobra.MinimumNArgs(1)),
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the contract's name (default: the file's name without its extension)")
-	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
+	cmd.Flags().BoolVar(&ignoreTests, "ignore-tests", false, "propose the contract although a test fails; the voters still see that")
+	f.AddSigning(cmd)
 	return online(cmd, func(s *session, args []string) error {
 		source, err := input.ReadSmall(args[0], contract.MaxSource)
-		if err != nil {
+		if err = cmp.Or(err, f.Check()); err != nil {
 			return input.Usage(err)
 		}
 		code, err := starlark.New().Load(source)
@@ -49,19 +55,66 @@ and roles.`,
 		if err != nil {
 			return err
 		}
-		keys, err := readSigners(signers)
+		if err := checkTests(cmd.ErrOrStderr(), args[0], source); err != nil && !ignoreTests {
+			return err
+		}
+		signers, err := f.OpenWith(cmd, s.client)
 		if err != nil {
 			return err
 		}
-		if name == "" {
-			name = strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0]))
-		}
-		proposal, err := s.client.Deploy(cmd.Context(), name, source, parameters, keys...)
+		name = cmp.Or(name, strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0])))
+		proposal, err := propose(signers, name, source, parameters)
 		if err != nil {
 			return err
 		}
 		return s.printProposal(proposal)
 	})
+}
+
+// checkTests runs a contract's tests, and prints the results if one fails. A contract without tests gets a warning.
+func checkTests(notes io.Writer, file string, source []byte) error {
+	results, err := starlark.RunTests(file, source)
+	if errors.Is(err, starlark.ErrNoTests) {
+		cli.PrintLine(notes, "warning: %s has no tests", file)
+		return nil
+	}
+	if err == nil && slices.ContainsFunc(results, func(r starlark.TestResult) bool { return r.Failure != "" }) {
+		printTestResults(notes, results)
+		err = errors.New("a test fails")
+	}
+	if err != nil {
+		return reason.New(reason.BadContract, "%v; correct it, or pass --ignore-tests", err)
+	}
+	return nil
+}
+
+// propose proposes a contract as a member, or as the organisation whose admins sign.
+func propose(s *signing.Session, name string, source []byte, parameters map[string]any) (uint64, error) {
+	org, err := s.Owner()
+	if code, _ := reason.CodeOf(err); code == reason.NotAuthorised && !s.Offering() {
+		return s.Client.Deploy(s.Ctx, name, source, parameters, s.Keys...)
+	}
+	if err != nil {
+		return 0, err
+	}
+	parts, proposal, err := s.Client.Deployment(s.Ctx, name, source, parameters)
+	if err != nil {
+		return 0, err
+	}
+	transactions := [][][]byte{parts, {proposal}}
+	if s.Offering() {
+		return 0, s.WriteTransactions(transactions, ledger.EachAlone, org)
+	}
+	var verdicts []ledger.Verdict
+	for _, bodies := range transactions {
+		if verdicts, err = s.Transact(bodies, ledger.EachAlone, org); err != nil {
+			return 0, err
+		}
+		if code := verdicts[len(verdicts)-1].Code; !code.OK() {
+			return 0, &reason.Error{Code: code, Detail: s.Shortfall(code, org)}
+		}
+	}
+	return verdicts[0].Leaf, nil
 }
 
 func newPause() *cobra.Command {

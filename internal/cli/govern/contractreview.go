@@ -1,12 +1,17 @@
 package govern
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // describeDeployment returns a one-line description of a contract deployment.
@@ -27,8 +32,9 @@ func describeDeployment(d *wire.Deployment) string {
 	return line
 }
 
-// showSource prints the source that a deployment names, after checking it against the proposal's hashes.
-func (s *session) showSource(w io.Writer, d *wire.Deployment) error {
+// showSource prints the source that a deployment names, after checking it against the proposal's hashes. If the
+// deployment is pending, it also runs the tests and prints the difference from the version in force.
+func (s *session) showSource(w io.Writer, d *wire.Deployment, pending bool) error {
 	if d == nil || len(d.Parts) == 0 {
 		return nil
 	}
@@ -38,5 +44,90 @@ func (s *session) showSource(w io.Writer, d *wire.Deployment) error {
 	}
 	fmt.Fprintf(w, "source    %d bytes, SHA-256 %x\n", len(source), ledger.Sum(source))
 	cli.PrintSource(w, "  | ", string(source))
+	if !pending {
+		return nil
+	}
+	review := contractReview{Name: d.Name}
+	if review.Difference, err = s.difference(d, source); err != nil {
+		cli.PrintLine(w, "! cannot compare it with the version in force: %s", err)
+	}
+	fmt.Fprint(w, review.Difference)
+	if review.Tests, err = runTests(d.Name, source); err != nil {
+		review.Untested = err.Error()
+	}
+	review.printTests(w)
+	s.contracts = append(s.contracts, review)
 	return nil
+}
+
+// A contractReview is what a voter's own machine found out about a proposed contract.
+type contractReview struct {
+	Name       string                `json:"name"`
+	Tests      []starlark.TestResult `json:"tests"`
+	Untested   string                `json:"untested,omitempty"`   // why there are no results
+	Difference string                `json:"difference,omitempty"` // from the version in force
+}
+
+// testTime limits a proposed contract's tests. Each call is metered, but the proposer chooses how many there are.
+const testTime = 20 * time.Second
+
+func runTests(name string, source []byte) ([]starlark.TestResult, error) {
+	var results []starlark.TestResult
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		results, err = starlark.RunTests(name, source)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return results, err
+	case <-time.After(testTime): // The goroutine ends with the command.
+		return nil, fmt.Errorf("the tests take more than %s", testTime)
+	}
+}
+
+func (r *contractReview) printTests(w io.Writer) {
+	if r.Untested != "" {
+		cli.PrintLine(w, "! the contract is untested: %s", r.Untested)
+		return
+	}
+	failed := 0
+	for _, t := range r.Tests {
+		if t.Failure != "" {
+			first, _, _ := strings.Cut(t.Failure, "\n")
+			cli.PrintLine(w, "! %s fails: %.200s", t.Name, first)
+			failed++
+		}
+	}
+	fmt.Fprintf(w, "tests     %d passed and %d failed on this machine; the proposer wrote them\n", len(r.Tests)-failed, failed)
+}
+
+// difference describes how a deployment differs from the version that the node reports as in force. It is empty for a
+// new contract.
+func (s *session) difference(d *wire.Deployment, source []byte) (string, error) {
+	now, err := s.client.Contract(s.cmd.Context(), d.Name)
+	if code, _ := reason.CodeOf(err); code == reason.UnknownContract && d.Version == 1 {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	var out strings.Builder
+	fmt.Fprintf(&out, "replaces  version %d, SHA-256 %x\n", now.Version, ledger.Sum([]byte(now.Source)))
+	if now.Version+1 != d.Version {
+		fmt.Fprintln(&out, "! the contract has changed since this proposal was made, so the proposal cannot take effect")
+	}
+	if before, after := compact(now.Parameters), compact(d.Parameters); before != after {
+		cli.PrintLine(&out, "! changes the parameters from %s to %s", before, after)
+	}
+	if now.Paused && !d.Paused {
+		fmt.Fprintln(&out, "! ends the contract's pause")
+	}
+	return out.String() + ruleDiff(safe(now.Source), "proposed", safe(string(source))), nil
+}
+
+func compact(raw json.RawMessage) string {
+	out, _ := json.Marshal(raw) // It came from valid JSON.
+	return string(out)
 }

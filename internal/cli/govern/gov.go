@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -42,13 +43,13 @@ func parseIndex(s string) (uint64, error) {
 }
 
 func newGovWithdraw() *cobra.Command {
-	var r cli.Remote
-	var signer string
+	var f signing.Flags
 	cmd := &cobra.Command{
-		Use:   "withdraw --node URL --policy FILE --signer KEY [--json] INDEX",
+		Use:   "withdraw --node URL --policy FILE --signer KEY... [--json] INDEX",
 		Short: "Withdraw your own proposal",
 		Long: `Withdraw your own proposal while it is open or waiting for its activation delay. INDEX is the proposal's log index.
-To stop another member's proposal, propose a "withdrawal" operation.`,
+The signer is the member's governance key. For a contract that an organisation proposed, its admins sign.
+To stop another's proposal, propose a "withdrawal" operation.`,
 		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key 10",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
@@ -57,19 +58,22 @@ To stop another member's proposal, propose a "withdrawal" operation.`,
 		if err != nil {
 			return nil, err
 		}
-		s, err := openSigningSession(&r, signer)
+		admins, err := f.Open(cmd)
 		if err != nil {
 			return nil, err
 		}
-		at, err := s.submit(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: index}))
+		body := ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: index})
+		verdicts, err := admins.Transact([][]byte{body}, ledger.EachAlone)
 		if err != nil {
 			return nil, err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "withdrawn  proposal %d at log index %d\n", index, at)
-		return object{"proposal": index, "leaf": at}, err
+		if code := verdicts[0].Code; !code.OK() {
+			return nil, (&session{cmd: cmd, client: admins.Client}).refused(body, code)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "withdrawn  proposal %d at log index %d\n", index, verdicts[0].Leaf)
+		return object{"proposal": index, "leaf": verdicts[0].Leaf}, err
 	})
-	r.Flags(cmd)
-	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of the member that made the proposal")
+	f.Add(cmd)
 	return cmd
 }
 
@@ -112,8 +116,9 @@ later votes, and whether an approved proposal is waiting, in effect or has faile
 		}
 		return struct {
 			*wire.ProposalPage
-			Keys []shownKey `json:"keys"`
-		}{p, keys}, err
+			Keys      []shownKey       `json:"keys"`
+			Contracts []contractReview `json:"contracts,omitempty"`
+		}{p, keys, s.contracts}, err
 	})
 	r.Flags(cmd)
 	return cmd
@@ -154,7 +159,7 @@ func (s *session) printProposals(all bool) error {
 	table, empty := cli.NewTable("INDEX", "STATUS", "APPROVALS", "REJECTIONS", "PROPOSER", "TITLE", "DIGEST"), true
 	err := s.eachProposal(all, func(page *wire.ProposalPage) error {
 		p := page.Row()
-		table.Add(p.Leaf, stateName(p.Standing), fmt.Sprintf("%d of %d", len(p.Approve), p.Standing.Needed), len(p.Reject), s.member(p.Member), p.Title, p.Digest)
+		table.Add(p.Leaf, stateName(p.Standing), fmt.Sprintf("%d of %d", len(p.Approve), p.Standing.Needed), len(p.Reject), s.proposer(p.Member, p.By), p.Title, p.Digest)
 		empty = false
 		return nil
 	})

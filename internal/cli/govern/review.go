@@ -34,7 +34,7 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]shownKey, error) {
 	if names.err != nil {
 		return nil, names.err
 	}
-	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s", p.Proposal.Leaf, x.Time.Format(time.RFC3339), s.member(x.Member), x.Title)
+	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s", p.Proposal.Leaf, x.Time.Format(time.RFC3339), s.proposer(x.Member, x.By), x.Title)
 	fmt.Fprintf(w, "digest    %s\n", x.Digest)
 	if f := p.Proposal.Finding; f != nil {
 		cli.PrintLine(w, "report    %s: %s; verify it with quorate evidence show %d", s.member(f.Member), f.What, p.Proposal.Leaf)
@@ -62,7 +62,7 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]shownKey, error) {
 		if o.Rule != nil {
 			fmt.Fprint(w, ruleChange(s.cmd.Context(), s.client, o.Rule))
 		}
-		if err := s.showSource(w, o.Deployment); err != nil {
+		if err := s.showSource(w, o.Deployment, pending(p.Standing)); err != nil {
 			return nil, err
 		}
 	}

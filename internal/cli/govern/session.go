@@ -27,6 +27,8 @@ type session struct {
 	set     *ledger.MemberSet
 	channel *ledger.ChannelRecord
 
+	contracts []contractReview // what show found in the proposal's contracts
+
 	refuseAll bool // the user accepts a rule that refuses all recent certificates
 }
 
@@ -87,6 +89,14 @@ func (s *session) member(n uint64) string {
 		return m.Name
 	}
 	return fmt.Sprintf("member %d", n)
+}
+
+// proposer returns the name of a proposal's member, or of the organisation with the given hex id.
+func (s *session) proposer(member uint64, organisation string) string {
+	if organisation == "" {
+		return s.member(member)
+	}
+	return "the admins of " + newNamer(s.cmd.Context(), s.client).name(organisation)
 }
 
 func (s *session) members(numbers []uint64) (names []string) {
