@@ -181,8 +181,6 @@ func (t *Tx) checkWork() error {
 		return fmt.Errorf("the work limit must be %d to %d", MinCallWork, contract.MaxBlockWork)
 	case t.TotalWork() > contract.MaxBlockWork:
 		return fmt.Errorf("the transaction declares %d units of work, at most %d", t.TotalWork(), contract.MaxBlockWork)
-	case len(t.Signers) != 1:
-		return errors.New("a transaction with a work limit has exactly one signer")
 	}
 	return nil
 }

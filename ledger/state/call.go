@@ -13,17 +13,21 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// checkPayer checks that a transaction with a work limit is signed by a service key that may call contracts or by a
-// governance key, and that its account has that much work left today. An error means that the store failed.
+// checkPayer checks that a transaction with a work limit is signed by one service key that may call contracts, by one
+// governance key or by an organisation's admins, and that its account has that much work left today. An error means that the store failed.
 func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, error) {
 	if tx.Work == 0 {
 		return nil, nil
 	}
 	k := s.registry.signer(tx.Signers[0])
-	if k == nil {
-		return reason.New(reason.NotAuthorised, "only a service key can call contracts"), nil
-	}
-	if k.Role != ledger.KeyRoleGovernance {
+	switch {
+	case k != nil && k.Role == ledger.KeyRoleAdmin:
+		if by, no := s.authorOf(tx.Signers); no != nil || by.checkStanding(s.registry) != nil {
+			return reason.New(reason.NotAuthorised, "only a service key can call contracts, and only enough admins of an active organisation can propose one"), nil
+		}
+	case k == nil || len(tx.Signers) > 1:
+		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil
+	case k.Role != ledger.KeyRoleGovernance:
 		if no := s.usableService(tx.Signers[0], k.Owner, now); no != nil {
 			return no, nil
 		}
@@ -123,7 +127,7 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if tx.Work == 0 || payer == nil {
 		return nil, reason.New(reason.OutOfWork, "the transaction declares no work limit")
 	}
-	if payer.Role == ledger.KeyRoleGovernance {
+	if payer.Role == ledger.KeyRoleGovernance || payer.Role == ledger.KeyRoleAdmin {
 		return nil, reason.New(reason.NotAuthorised, "only a service key can call contracts")
 	}
 	record, no := h.open()
