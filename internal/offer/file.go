@@ -113,7 +113,7 @@ func (f *File) add(part *ledger.Offer) error {
 	} else if tx.Mode != ledger.EachAlone || first.Mode != ledger.EachAlone {
 		return reason.New(reason.Malformed, "an all-or-nothing offer must be a single transaction")
 	}
-	if tx.Work != 0 {
+	if tx.Work != ledger.ProposalWork(part.Bodies) {
 		return reason.New(reason.OfferUnsupported, "the transaction pays for contract calls")
 	}
 	for _, body := range part.Bodies {

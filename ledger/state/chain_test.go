@@ -9,10 +9,12 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -48,8 +50,8 @@ func start(t testing.TB, members int, q ledgertest.Quotas, spoil func(*ledger.Fo
 	return x
 }
 
-// facts run members' rules, too.
-var facts = state.Direct{Rules: policies.NewEngine()}
+// facts also run admission rules and contracts.
+var facts = state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}
 
 var plenty = ledgertest.Quotas{Day: 1_000_000, Total: 100_000_000}
 
