@@ -103,7 +103,9 @@ func (f *Founding) bodies() ([][]byte, error) {
 	}
 	owned := map[string][]OrgID{}
 	for i, n := range f.Namespaces {
-		owned[n.Owner] = append(owned[n.Owner], RecordID(seed, uint16(1+len(f.Organisations)+i)))
+		if n.Type != NamespaceE164 { // No certificate names a phone number.
+			owned[n.Owner] = append(owned[n.Owner], RecordID(seed, uint16(1+len(f.Organisations)+i)))
+		}
 		bodies = append(bodies, EncodeBody(OpNamespace, Namespace{Owner: orgs[n.Owner], Type: n.Type, Value: n.Value, Delegable: n.Delegable}))
 	}
 	for _, l := range f.LineKeys {

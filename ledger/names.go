@@ -171,6 +171,8 @@ func NamespaceTypeName(n uint64) string {
 		return "plmn"
 	case NamespaceHardware:
 		return "hardware"
+	case NamespaceE164:
+		return "e164"
 	}
 	return fmt.Sprintf("namespace-%d", n)
 }

@@ -20,6 +20,8 @@ func Overlap(kind uint64, a, b string) bool {
 		return WithinArc(a, b) || WithinArc(b, a)
 	case NamespacePLMN:
 		return a == b
+	case NamespaceE164:
+		return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
 	}
 	return false
 }

@@ -148,7 +148,11 @@ const (
 	NamespacePLMN   uint64 = 4 // value is MCC and MNC, six digits, the MNC padded (15 is 015)
 	// Types 3 and 5 are reserved for URI authorities and network identifiers (NIDs).
 	NamespaceHardware uint64 = 6 // value is a dotted OID: the hwTypes (RFC 4108) at or below it
+	NamespaceE164     uint64 = 7 // value is + and up to MaxRangeDigits digits: the phone numbers with this prefix
 )
+
+// MaxRangeDigits is the length limit of a range of phone numbers. It keeps single numbers off the log.
+const MaxRangeDigits = 9
 
 // Namespace grants an organisation the right to use a set of names.
 type Namespace struct {

@@ -39,7 +39,7 @@ groups:
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateexpiryimminent
       - alert: QuorateRenewalFailed
         expr: >-
-          quorate_expiry_timestamp_seconds{renewal="automatic",kind="trust_policy"} - time() < 30 * 86400
+          quorate_expiry_timestamp_seconds{renewal="automatic",kind=~"trust_policy|number_statement"} - time() < 30 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind="app_proof"} - time() < 10 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind=~".*responder.*"} - time() < 2 * 86400
           or quorate_expiry_timestamp_seconds{renewal="automatic",kind!="foreign_crl"} - time() < 6 * 3600

@@ -16,7 +16,7 @@ func Standard(kinds uint64) (calls []ledger.CallRight, roles []ledger.InitialRol
 		names = append(names, "disclosure")
 	}
 	if kinds&ledger.RoleOperator != 0 {
-		names = append(names, "apps", "audit", "consent", "credentials", "match", "persons")
+		names = append(names, "apps", "audit", "consent", "credentials", "match", "numbers", "persons")
 	}
 	for _, name := range names {
 		calls = append(calls, ledger.CallRight{Contract: name})

@@ -200,7 +200,7 @@ func (s *server) errorInfo(err error) *errorInfo {
 	case reason.LoginEnded:
 		return &errorInfo{http.StatusUnauthorized, "UNAUTHENTICATED",
 			"The access token is missing, expired, revoked or used up. Get a new one."}
-	case reason.UnknownPerson:
+	case reason.UnknownPerson, reason.NumberNotHeld, reason.BadNumberStatement:
 		return &errorInfo{http.StatusNotFound, "IDENTIFIER_NOT_FOUND",
 			"The phone number does not belong to a subscriber of this operator."}
 	case reason.RegistryStale, reason.HomeUnavailable:

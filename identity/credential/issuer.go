@@ -17,6 +17,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -62,6 +63,7 @@ type Config struct {
 // The issuer generates a key and publishes it on the ledger when it issues its first credential. Run rotates the key.
 type Issuer struct {
 	cfg        Config
+	numbers    *numbers.Service
 	publishing chan struct{} // holds a token while publish runs
 	tokens     *store.Batcher[string, string]
 	current    atomic.Pointer[snapshot]
@@ -83,6 +85,7 @@ func NewIssuer(cfg Config) (*Issuer, error) {
 		return nil, fmt.Errorf("the size of the status list is %d; want 1 to %d", cfg.ListSize, MaxListSize)
 	}
 	i := &Issuer{cfg: cfg, publishing: make(chan struct{}, 1)}
+	i.numbers = numbers.New(numbers.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Now: cfg.Now})
 	i.tokens = store.NewBatcher(i.signToken)
 	return i, nil
 }
@@ -109,6 +112,9 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	}
 	today := i.cfg.Now().UTC().Truncate(oneDay)
 	claims, err := selectClaims(&p.Record, names, today)
+	if err == nil && claims["phone_number"] != nil {
+		_, err = i.numbers.CheckOwn(ctx, did, p.Phone)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -185,6 +186,10 @@ func (i *Issuer) serveCredentials(r *http.Request) (object, error) {
 	}
 	names := slices.DeleteFunc(walletClaims(), func(name string) bool {
 		_, known := claimOf(&p.Record, name, i.cfg.Now())
+		if name == "phone_number" {
+			_, err := i.numbers.CheckOwn(ctx, p.DID, p.Phone)
+			known = !numbers.Refused(err) // Issue reports any other failure.
+		}
 		return !known
 	})
 	batch, err := i.Issue(ctx, p.DID, keys, names)

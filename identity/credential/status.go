@@ -123,8 +123,9 @@ type statusToken struct {
 // An IssuerProof is what a verifier needs to check one operator's credentials offline. It can come from anyone, because
 // the verifier checks it against the trust policy.
 type IssuerProof struct {
-	Evidence   login.Evidence `json:"evidence"`    // of the operator's record in the contract
-	StatusList string         `json:"status_list"` // compressed with zlib, in base64url
+	Evidence   login.Evidence            `json:"evidence"`         // of the operator's record in the contract
+	StatusList string                    `json:"status_list"`      // compressed with zlib, in base64url
+	Ranges     map[string]login.Evidence `json:"ranges,omitempty"` // of the operator's number ranges, by prefix
 }
 
 // Fetch downloads an operator's status list from its service, and the proof of the list's hash from the nodes. The error
@@ -148,6 +149,9 @@ func Fetch(ctx context.Context, nodes *client.Client, policy outbound.Policy, op
 			return nil, err
 		}
 		if _, err = openStatusList(proof.StatusList, a.Digest); err == nil {
+			if proof.Ranges, err = fetchRanges(ctx, nodes, operator); err != nil {
+				return nil, err
+			}
 			return proof, nil
 		}
 		if attempt == attempts {

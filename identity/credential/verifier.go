@@ -67,6 +67,10 @@ func (v *Verifier) Verify(presentation string, now time.Time) (*Result, error) {
 	if err := issuer.list.check(s.Status.List.Index); err != nil {
 		return nil, err
 	}
+	v.verifyNumber(issuer.name, claims, now)
+	if _, required := v.Require["phone_number"]; required && claims["phone_number_verified"] == false {
+		return nil, reason.New(reason.NumberNotHeld, "the number is in no range of %s", issuer.name)
+	}
 	for name, want := range v.Require {
 		if value, shown := claims[name]; !shown || FormatClaim(value) != want {
 			return nil, reason.New(reason.ClaimNotShown, "%s must be %s", name, want)

@@ -250,8 +250,8 @@ func (s *Service) subscribers() source {
 	}
 }
 
-// tagSubscriber returns a subscriber's entries, or nil if the ledger does not confirm the subscriber. Caching the entries
-// is safe because a person's number and claims never change.
+// tagSubscriber returns a subscriber's entries, or nil if the ledger does not confirm the subscriber. Package person deletes
+// the cached entries when the number or the claims change.
 func (s *Service) tagSubscriber(ctx context.Context, key oprf.Server, r *row) (tagList, error) {
 	p, err := s.cfg.Persons.Get(ctx, r.did)
 	if isCode(err, reason.UnknownPerson) || isCode(err, reason.RecordMismatch) {

@@ -1,12 +1,14 @@
 package match
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -55,12 +57,15 @@ type Warning struct {
 	Kind   string    `json:"kind"`
 	Reason string    `json:"reason,omitempty"` // of a blocklist entry; one of Reasons
 	Expiry time.Time `json:"expiry"`           // after which the warning must not be used
+	// Unverified is set unless the source may assert the number. Any operator can list any number.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 // A Result answers one query.
 type Result struct {
 	Phone        string    `json:"phone"`
-	SubscriberOf []string  `json:"subscriber_of,omitempty"` // the sources that have the number as a subscriber
+	SubscriberOf []string  `json:"subscriber_of,omitempty"` // the sources that have the number as a subscriber, and may assert it
+	ClaimedBy    []string  `json:"claimed_by,omitempty"`    // the other sources that say that they have it
 	Warnings     []Warning `json:"warnings,omitempty"`
 }
 
@@ -99,7 +104,37 @@ func (s *Service) Check(ctx context.Context, r Request) (*Report, error) {
 		wg.Go(func() { answers[i] = s.ask(ctx, own, name, inputs) })
 	}
 	wg.Wait()
-	return newReport(r.Queries, answers, s.cfg.Now()), nil
+	report := newReport(r.Queries, answers, s.cfg.Now())
+	for i := range report.Results {
+		if err := s.checkOwners(ctx, &report.Results[i]); err != nil {
+			return nil, err
+		}
+	}
+	return report, nil
+}
+
+// checkOwners marks what the sources that may not assert a number have said about it.
+func (s *Service) checkOwners(ctx context.Context, r *Result) (failure error) {
+	unverified := func(source string) bool {
+		err := s.numbers.CheckUnshown(ctx, source, r.Phone)
+		if !numbers.Refused(err) {
+			failure = cmp.Or(failure, err)
+		}
+		return err != nil
+	}
+	for i, w := range r.Warnings {
+		r.Warnings[i].Unverified = unverified(w.Source)
+	}
+	claims := r.SubscriberOf
+	r.SubscriberOf = nil
+	for _, source := range claims {
+		if unverified(source) {
+			r.ClaimedBy = append(r.ClaimedBy, source)
+		} else {
+			r.SubscriberOf = append(r.SubscriberOf, source)
+		}
+	}
+	return failure
 }
 
 // inputsOf returns the OPRF input of each query's number, followed by that of its identity if it has one.
@@ -220,7 +255,7 @@ func (r *Result) add(source string, list tagList, number, identity []byte, now t
 		// The limit keeps a dishonest source from sending a time that JSON cannot hold.
 		expiry := min(int64(value&(1<<reasonShift-1)), now.AddDate(0, 0, MaxBlockDays+1).Unix())
 		if now.Unix() < expiry {
-			r.Warnings = append(r.Warnings, Warning{source, Blocklisted, reasons[index], time.Unix(expiry, 0).UTC()})
+			r.Warnings = append(r.Warnings, Warning{Source: source, Kind: Blocklisted, Reason: reasons[index], Expiry: time.Unix(expiry, 0).UTC()})
 		}
 	}
 	hasIdentity, subscriber := list.find(subscriberEntry, number)

@@ -146,7 +146,7 @@ func (w *world) enrol(phone string, claims map[string]any) string {
 func (w *world) block(phone, why string, lifetime time.Duration) Warning {
 	expiry := w.clock().Add(lifetime)
 	expect(w.t, "blocking", w.owner.Block(w.t.Context(), []Block{{phone, why, expiry}}), reason.Accepted)
-	return Warning{"op-two", Blocklisted, why, expiry}
+	return Warning{"op-two", Blocklisted, why, expiry, !strings.HasPrefix(phone, "+86139")}
 }
 
 func (w *world) check(queries ...Query) *Report {
@@ -220,6 +220,30 @@ func testWarnings(w *world) {
 	}
 	w.publish(w.owner)
 	w.expect(Query{Phone: bob}, true)
+}
+
+func TestWarningsNameWhoHoldsTheNumber(t *testing.T) {
+	w, ctx := newWorld(t, storetest.SQLite(t)), t.Context()
+	const rivals = "+8613800000001" // in the range of op-one
+	w.enrol(rivals, map[string]any{"name": "Mallory", "id_number": "1"})
+	did := w.enrol(alice, map[string]any{"name": "Alise", "id_number": "2"})
+	w.publish(w.owner)
+	r := w.check(Query{rivals, "Real Owner", "3"}).Results[0]
+	if r.SubscriberOf != nil || len(r.ClaimedBy) != 1 || len(r.Warnings) != 1 || !r.Warnings[0].Unverified {
+		t.Errorf("a claim about a rival's number gives %+v", r)
+	}
+
+	must(w.owner.cfg.Persons.Apply(ctx, person.Change{Person: did, Event: person.Update, Date: time.Now(), NewPhone: bob,
+		Claims: map[string]any{"name": "Alice"}}))
+	w.publish(w.owner)
+	w.expect(Query{Phone: alice}, false)
+	w.expect(Query{bob, "Alice", "2"}, true)
+
+	w.advance(8 * 24 * time.Hour)
+	w.publish(w.owner)
+	if days := must(store.Collect(ctx, w.owner.cfg.DB, store.Single[string], `SELECT day FROM match_usage`)); len(days) > 0 {
+		t.Errorf("the counts of %v are still there", days)
+	}
 }
 
 func testQuota(w *world) {
@@ -297,7 +321,7 @@ func TestOversizedList(t *testing.T) {
 		w.Header().Set("Content-Length", "480000000")
 	}))
 	defer server.Close()
-	p := must(New(Config{Outbound: outbound.Loopback()}).newPeer(&member{URL: server.URL, Root: server.Certificate().Raw},
+	p := must((&Service{cfg: Config{Outbound: outbound.Loopback(), MaxEntries: 4_000_000}}).newPeer(&member{URL: server.URL, Root: server.Certificate().Raw},
 		"op-one", ed25519.NewKeyFromSeed(newSeed())))
 	if _, err := p.list(t.Context()); err == nil || !strings.Contains(err.Error(), "match.max_entries") {
 		t.Errorf("got %v, want a refusal that names the setting", err)

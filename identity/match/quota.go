@@ -118,7 +118,7 @@ func (s *Service) usage(ctx context.Context) ([]Usage, error) {
 	return all, nil
 }
 
-// reportUsage sends the counts that have grown to the ledger.
+// reportUsage sends the counts that have grown to the ledger, and deletes those that are more than a week old.
 func (s *Service) reportUsage(ctx context.Context) error {
 	grown, err := store.Collect(ctx, s.cfg.DB, func(u *Usage) []any { return []any{&u.Day, &u.Operator, &u.Sent, &u.Answered} },
 		`SELECT day, operator, sent, answered FROM match_usage WHERE sent + answered > reported ORDER BY day, operator`)
@@ -134,5 +134,7 @@ func (s *Service) reportUsage(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM match_usage WHERE day < $1 AND reported = sent + answered`,
+		s.cfg.Now().UTC().AddDate(0, 0, -7).Format(time.DateOnly))
+	return err
 }

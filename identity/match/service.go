@@ -28,6 +28,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -73,6 +74,7 @@ type Config struct {
 // and several instances may share a database.
 type Service struct {
 	cfg     Config
+	numbers *numbers.Service
 	wake    chan struct{}          // tells Run that a build was requested
 	failure atomic.Pointer[string] // why this instance's last build failed
 
@@ -100,6 +102,7 @@ func New(cfg Config) *Service {
 	}
 	cfg.MaxEntries = cmp.Or(cfg.MaxEntries, 4_000_000)
 	s := &Service{cfg: cfg, wake: make(chan struct{}, 1)}
+	s.numbers = numbers.New(numbers.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Now: cfg.Now})
 	s.peers.byName = map[string]*peer{}
 	return s
 }

@@ -94,24 +94,7 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if access.Line = released.Line; access.Line == nil {
 		access.Line = new(camara.Line)
 	}
-	if s.Remote != nil && access.Line.Phone != "" {
-		err = b.checkVisitorNumber(ctx, s.Remote.Operator, access.Line)
-	}
-	return access, err
-}
-
-// checkVisitorNumber removes the number from a visitor's line if it belongs to one of this operator's own subscribers.
-// The ledger does not say who serves a number, so any operator can enrol it, including one that the number has left.
-func (b camaraBackend) checkVisitorNumber(ctx context.Context, home string, line *camara.Line) error {
-	_, err := b.cfg.Persons.ByPhone(ctx, line.Phone)
-	if is(err, reason.UnknownPerson) {
-		return nil
-	}
-	if err == nil {
-		b.cfg.Logger.Warn("another operator claims the number of a subscriber", "home", home)
-		line.Phone, line.BySIM = "", false
-	}
-	return err
+	return access, nil
 }
 
 // Spend implements camara.Backend. The id is that of a session, which has only one access token.
@@ -132,6 +115,9 @@ func (b camaraBackend) Spend(ctx context.Context, id string) error {
 // Line implements camara.Backend.
 func (b camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, error) {
 	who, err := b.cfg.Persons.ByPhone(ctx, phone)
+	if err == nil {
+		_, err = b.numbers.CheckOwn(ctx, who.DID, phone)
+	}
 	if err != nil {
 		return nil, err
 	}

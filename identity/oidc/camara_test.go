@@ -107,12 +107,3 @@ func TestCAMARAAcrossOperators(t *testing.T) {
 	expect(t, two.cfg.Persons.Suspend(t.Context(), bob.did), reason.Accepted)
 	has(t, shop.camara(tokens, swapPath, `{}`), "code", "UNAUTHENTICATED")
 }
-
-func TestAnotherOperatorCannotVerifyASubscribersNumber(t *testing.T) {
-	one, _, impostor, shop := setupTwo(t)
-	one.enrol(bobNumber, "The real Bob")
-	b := shop.atHome(newTab(), "openid number-verification:verify").enter(bobNumber, claimNumberCheck)
-	impostor.approve()
-	has(t, shop.camara(shop.redeem(b.result("code")), verifyPath, aboutNumber(bobNumber)),
-		"code", "NUMBER_VERIFICATION.USER_NOT_AUTHENTICATED_BY_MOBILE_NETWORK")
-}

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
@@ -99,17 +100,19 @@ func grantLifetime(scopes []string) time.Duration {
 
 // A release is the data that the home operator releases about a login at one moment.
 type release struct {
-	DID          string         `json:"did"`
-	RequestID    string         `json:"request_id"`
-	ACR          string         `json:"acr"`
-	AuthTime     int64          `json:"auth_time"`
-	KeyChangedAt int64          `json:"key_changed_at"`
-	Consent      login.Consent  `json:"consent"`
-	Claims       []string       `json:"claims,omitempty"` // the choices that the person released
-	Attributes   map[string]any `json:"attributes,omitempty"`
-	Proof        *login.Proof   `json:"proof,omitempty"`
-	Line         *camara.Line   `json:"line,omitempty"` // for the CAMARA APIs
-	Seed         string         `json:"seed,omitempty"` // for another operator; see Provider.subject
+	DID          string             `json:"did"`
+	RequestID    string             `json:"request_id"`
+	ACR          string             `json:"acr"`
+	AuthTime     int64              `json:"auth_time"`
+	KeyChangedAt int64              `json:"key_changed_at"`
+	Consent      login.Consent      `json:"consent"`
+	Claims       []string           `json:"claims,omitempty"` // the choices that the person released
+	Attributes   map[string]any     `json:"attributes,omitempty"`
+	Proof        *login.Proof       `json:"proof,omitempty"`
+	Line         *camara.Line       `json:"line,omitempty"`      // for the CAMARA APIs
+	Seed         string             `json:"seed,omitempty"`      // for another operator; see Provider.subject
+	Statement    *numbers.Statement `json:"statement,omitempty"` // for another operator, with a ported number
+	Home         string             `json:"-"`                   // the operator that vouches for the person
 }
 
 // pick returns the attributes that belong to the released choices.
@@ -134,6 +137,7 @@ func pick(attributes map[string]any, released []string) map[string]any {
 // userinfo returns the claims of a userinfo response, apart from sub.
 func (r *release) userinfo() map[string]any {
 	claims := pick(r.Attributes, r.Claims)
+	claims["home_operator"] = r.Home
 	if claims["key_changed_at"] = r.KeyChangedAt; r.ACR != ACRNetwork {
 		claims["consent"] = r.Consent
 	}
@@ -199,11 +203,14 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	}
 	attributes := map[string]any{}
 	maps.Copy(attributes, who.Claims)
-	attributes["phone_number"], attributes["phone_number_verified"] = who.Phone, true
+	attributes["phone_number"] = who.Phone
 	r := &release{DID: s.DID, RequestID: s.Ask.RequestID, ACR: s.Local.ACR, AuthTime: s.Local.Time, Consent: receipt.Consent,
 		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims), Line: lineOf(who, key, s.Local.Claims),
 		// The exact time would let two apps recognise the same person.
 		KeyChangedAt: who.KeyChangedAt.Truncate(time.Hour).Unix()}
+	if err := p.verifyOwnNumber(ctx, r); err != nil {
+		return nil, err
+	}
 	if withProof && s.Local.Signed != nil {
 		r.Proof, err = p.cfg.Persons.Prove(ctx, &person.Authentication{Person: who, Key: key, Signed: *s.Local.Signed})
 	}

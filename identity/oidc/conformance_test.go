@@ -153,7 +153,7 @@ func releases(scope string, names ...string) func(visitor) {
 		tokens := v.login("scope", scope)
 		v.checkTokens(tokens)
 		got := v.userinfo(tokens)
-		for _, name := range append(names, "sub", "consent", "key_changed_at") {
+		for _, name := range append(names, "sub", "consent", "key_changed_at", "home_operator") {
 			if _, isObject := got[name].(map[string]any); got[name] == nil || name == "address" && !isObject {
 				v.t.Errorf("%s is %v", name, got[name])
 			}

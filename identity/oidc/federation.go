@@ -293,7 +293,10 @@ func (p *Provider) releaseFromHome(ctx context.Context, s *session, withProof bo
 		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home)
 	}
 	r.Claims = intersect(r.Claims, claimsOf(s.Ask.Scopes))
-	return r, p.checkHome(ctx, r.DID, home)
+	if err := p.checkHome(ctx, r.DID, home); err != nil {
+		return nil, err
+	}
+	return r, p.verifyVisitorNumber(ctx, r, home)
 }
 
 // checkHome checks that the ledger names an operator as the home of an active person.

@@ -42,7 +42,7 @@ import (
 
 const (
 	aliceNumber = "+8613800000001"
-	bobNumber   = "+8613800000002"
+	bobNumber   = "+8613900000002"
 	verifier    = "a-code-verifier-of-at-least-forty-three-characters"
 )
 

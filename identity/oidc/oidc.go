@@ -30,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/disclosure"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -110,6 +111,7 @@ type Provider struct {
 	keys      atomic.Pointer[keyRing]
 	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
 	sites     *site.Checker
+	numbers   *numbers.Service
 	prompts   *prompts
 }
 
@@ -137,6 +139,7 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
 	p.sites = site.NewChecker(site.Config{DB: cfg.DB, Ledger: cfg.Ledger, Web: cmp.Or(cfg.Sites, p.web), Exempt: p.isExempt,
 		Development: cfg.AcceptUncheckedApps, Now: cfg.Now})
+	p.numbers = numbers.New(numbers.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Now: cfg.Now})
 	p.keyChecks = store.NewBatcher(p.noticeReplacement)
 	if p.targetKey, err = cfg.Secrets.Key(ctx, "oidc-target"); err != nil {
 		return nil, err
@@ -167,6 +170,7 @@ func (p *Provider) routes() *http.ServeMux {
 	mux.Handle("POST "+remoteLogoutPath, serveJSON(p, p.logoutForOperator))
 	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
 	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
+	mux.Handle("POST "+statementsPath, serveJSON(p, p.issueStatements))
 	mux.Handle("POST "+disclosure.Path, serveJSON(p, p.discloseSubject))
 	mux.Handle("POST "+referredDisclosurePath, serveJSON(p, p.discloseToOperator))
 	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
@@ -213,6 +217,12 @@ func (p *Provider) Run(ctx context.Context) {
 	sites.Go(func() { daemon.Every(ctx, p.cfg.Logger, "check the sites of apps", time.Minute, p.sites.Maintain) })
 	sites.Go(func() {
 		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.recordRotations)
+	})
+	sites.Go(func() {
+		daemon.Every(ctx, p.cfg.Logger, "renew the statements about ported numbers", 15*time.Minute, func(ctx context.Context) error {
+			_, err := p.RenewStatements(ctx)
+			return err
+		})
 	})
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {

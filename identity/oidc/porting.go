@@ -3,8 +3,10 @@ package oidc
 // This file carries the messages of number porting, which package person implements.
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
@@ -38,13 +40,21 @@ func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Perso
 	if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil {
 		return nil, err
 	}
-	return p.cfg.Persons.PortIn(ctx, r, func(operator string) ([]byte, error) {
+	arrival := numbers.Request{Number: r.Phone, DID: r.DID}
+	who, err := p.cfg.Persons.PortIn(ctx, r, func(operator string) ([]byte, error) {
 		var answer handover
 		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
 			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,
 			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch)
-		return answer.Record, err
+		return answer.Record, cmp.Or(err, p.numbers.CheckArrival(ctx, arrival))
 	})
+	if err != nil {
+		return nil, err
+	}
+	if result, err := p.numbers.Obtain(ctx, p.askForStatements, arrival); err != nil || result.Refused > 0 {
+		p.cfg.Logger.Warn("a ported number is unverified until its range's holder issues a statement", "did", who.DID, "error", err)
+	}
+	return who, nil
 }
 
 // portOut answers the new operator's porting request.

@@ -85,7 +85,7 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 func newProtocol(p *Provider) (*protocol, error) {
 	pr := &protocol{Provider: p}
 	scopes := []goidc.Scope{goidc.ScopeOpenID, goidc.NewScope(scopeOffline)}
-	claims := []string{"sub", "acr", "auth_time", "key_changed_at", "consent"}
+	claims := []string{"sub", "acr", "auth_time", "key_changed_at", "consent", "home_operator"}
 	for _, c := range choices {
 		if scopes[len(scopes)-1].ID != c.scope {
 			scopes = append(scopes, goidc.NewScope(c.scope))

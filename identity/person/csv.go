@@ -1,18 +1,22 @@
 package person
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/csv"
+	"encoding/json"
 	"errors"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A CSVReader reads enrolments from a CSV file. The first line names the columns: phone; card, no_card, or
-// public_key and proof in base64; and one column for each claim.
+// A CSVReader reads enrolments and changes from a CSV file. The first line names the columns: phone; event, date,
+// new_phone and to, as in a Change; card, no_card, or public_key and proof in base64, and sim_changed_at for
+// an Enrolment; and one column for each claim.
 type CSVReader struct {
 	csv     *csv.Reader
 	columns []string
@@ -22,8 +26,9 @@ type CSVReader struct {
 type Row struct {
 	Line int
 	Enrolment
-	Card string
-	Err  error // why the line is not valid
+	Change *Change // set if the line is not an enrolment
+	Card   string
+	Err    error // why the line is not valid
 }
 
 // NewCSVReader reads the first line. A wrong one gives reason.BadPersonData.
@@ -36,8 +41,8 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 	}
 	c.columns[0] = strings.TrimPrefix(c.columns[0], "\ufeff") // Spreadsheets write a byte order mark.
 	has := func(name string) bool { return slices.Contains(c.columns, name) }
-	if !has("phone") || !has("card") && !has("no_card") && !(has("public_key") && has("proof")) {
-		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and card, no_card, or public_key and proof")
+	if !has("phone") || !has("event") && !has("card") && !has("no_card") && !(has("public_key") && has("proof")) {
+		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and event, card, no_card, or public_key and proof")
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {
@@ -58,12 +63,23 @@ func (c *CSVReader) Read() (Row, error) {
 	}
 	row := Row{Enrolment: Enrolment{Claims: map[string]any{}}}
 	row.Line, _ = c.csv.FieldPos(0)
-	var keyErr, proofErr error
+	var change Change
+	var keyErr, proofErr, dateErr, simErr error
 	for i, field := range fields {
 		switch name := c.columns[i]; {
 		case field == "":
 		case name == "phone":
 			row.Phone = field
+		case name == "event":
+			change.Event = field
+		case name == "date":
+			change.Date, dateErr = ParseDate(field)
+		case name == "new_phone":
+			change.NewPhone = field
+		case name == "to":
+			change.To = field
+		case name == "sim_changed_at":
+			row.SIMChangedAt, simErr = ParseDate(field)
 		case name == "card":
 			row.Card = field
 		case name == "no_card":
@@ -76,19 +92,46 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Claims[name] = ClaimValue(field)
 		}
 	}
-	hasCard, hasKey := row.Card != "", row.SPKI != nil
-	if keyErr != nil || proofErr != nil || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.NoCard == (hasCard || hasKey) {
-		row.Err = reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64, or no_card set to true")
-	} else {
-		row.Err = row.CheckAttributes()
+	if row.Err = cmp.Or(dateErr, simErr); row.Err == nil {
+		row.Err = row.classify(change, keyErr == nil && proofErr == nil)
 	}
 	return row, nil
 }
 
-// ClaimValue returns the value of a claim's text: a boolean for "true" and "false", and otherwise the text.
-func ClaimValue(text string) any {
-	if text == "true" || text == "false" {
-		return text == "true"
+// classify makes a row a change or an enrolment, and checks that it has only the columns of that kind.
+func (row *Row) classify(c Change, base64OK bool) error {
+	hasCard, hasKey := row.Card != "", row.SPKI != nil
+	switch enrol := c.Event == "" || c.Event == "enrol"; {
+	case !enrol && (hasCard || hasKey || !row.SIMChangedAt.IsZero()), enrol && c.NewPhone+c.To != "":
+		return reason.New(reason.BadPersonData, "only an enrolment has a key or sim_changed_at, and it has no new_phone and no to")
+	case !enrol:
+		c.Person, c.Claims, row.Change = row.Phone, row.Claims, &c
+		if encoded, _ := json.Marshal(c); len(encoded) > 2*maxClaims {
+			return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
+		}
+		return nil
+	case !base64OK || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.NoCard == (hasCard || hasKey):
+		return reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64, or no_card set to true")
+	}
+	row.Date = c.Date
+	return row.CheckAttributes()
+}
+
+// ParseDate parses a time in RFC 3339, or a day as YYYY-MM-DD, which stands for its start in UTC.
+func ParseDate(text string) (time.Time, error) {
+	for _, layout := range []string{time.RFC3339, time.DateOnly} {
+		if t, err := time.Parse(layout, text); err == nil && t.Unix() > 0 && t.UTC().Year() <= 9999 {
+			return t.UTC(), nil
+		}
+	}
+	return time.Time{}, reason.New(reason.BadPersonData, "a date has the form 2026-03-01 or 2026-03-01T09:30:00+08:00, and is after 1970")
+}
+
+// ClaimValue returns the value of a claim's text. That is JSON if the text is true, false, null or a JSON object, such
+// as an address, and otherwise the text.
+func ClaimValue(text string) (value any) {
+	if (text == "true" || text == "false" || text == "null" || strings.HasPrefix(text, "{")) && json.Unmarshal([]byte(text), &value) == nil {
+		return value
 	}
 	return text
 }

@@ -2,6 +2,7 @@ package person
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"database/sql"
@@ -23,6 +24,8 @@ const MaxEnrolments = 2000
 type Enrolment struct {
 	Phone  string         `json:"phone"` // E.164
 	Claims map[string]any `json:"claims,omitempty"`
+	// Date is when the person got the number. It is optional, and only serves to refuse a former owner.
+	Date time.Time `json:"date,omitzero"`
 	// SIMChangedAt is when the number last got a SIM. It is zero if that is unknown. Enrolling is not a SIM change.
 	SIMChangedAt time.Time `json:"sim_changed_at,omitzero"`
 	// NoCard enrols the person without a key, and Possession must then be empty. They add a passkey through a Link.
@@ -64,7 +67,7 @@ func (p Possession) verify(phone string) error {
 	return p.Key().Verify(login.PossessionMessage(phone, p.SPKI), login.Signature{Value: p.Proof})
 }
 
-// Enrolled is the result of one Enrolment.
+// Enrolled is the result of one Enrolment or Change.
 type Enrolled struct {
 	DID      string
 	Existing bool  // an earlier request enrolled the same number, key and claims
@@ -80,7 +83,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 	results := make([]Enrolled, len(requests))
 	for i, r := range requests {
 		if results[i].Err = r.CheckAttributes(); results[i].Err == nil {
-			results[i].Err = r.checkKey()
+			results[i].Err = cmp.Or(checkDate(r.SIMChangedAt, s.now()), r.checkKey())
 		}
 	}
 	calls, callers, err := s.stage(ctx, requests, results)
@@ -141,11 +144,22 @@ func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enr
 // stageOne stores one request and returns its commitment, or nil if there is nothing to publish. A number whose earlier
 // enrolment did not reach the ledger keeps its DID and gets a new record.
 func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, result *Enrolled) ([]byte, error) {
+	if date := cmp.Or(r.SIMChangedAt, r.Date); !date.IsZero() { // An old export must not bring a former owner back.
+		if released, err := releasedAt(ctx, tx, r.Phone); err != nil || date.Unix() < released/1000 {
+			result.Err = outdated(released)
+			return nil, err
+		}
+	}
+	var eraseAt int64
 	fresh := s.did(login.NewID())
 	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2)
-		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did`, fresh, r.Phone).Scan(&result.DID)
+		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did, erase_at`, fresh, r.Phone).Scan(&result.DID, &eraseAt)
 	if err != nil {
 		return nil, err
+	}
+	if eraseAt != 0 {
+		result.Err = reason.New(reason.ErasurePending, "if the number has a new owner, report it as recycled")
+		return nil, nil
 	}
 	if result.DID != fresh {
 		if _, err := s.Entry(result.DID); !is(err, reason.UnknownPerson) {
@@ -153,7 +167,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 			return nil, err
 		}
 	}
-	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt, Keys: []Key{}}
+	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
 	if r.NoCard {
 		s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
 		return storeRecord(ctx, tx, result.DID, record)
@@ -182,7 +196,7 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	want, _ := json.Marshal(r.Claims)
 	sameCard := p.Key(r.Key().ID()) != nil || r.NoCard && !p.HasCard()
 	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
-		return reason.New(reason.PhoneTaken, "")
+		return reason.New(reason.PhoneTaken, "send an update for the same person, or report the number as recycled for another")
 	}
 	return nil
 }

@@ -255,6 +255,13 @@ func settle(ctx context.Context, tx *store.Tx, d departure, gone bool) ([]withdr
 	if err != nil || !first || !gone {
 		return nil, err
 	}
+	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
+	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons WHERE did = $1 AND phone IS NOT NULL
+		ON CONFLICT (phone) DO UPDATE SET did = excluded.did, holder = '', recipient = '', expires = 0, signature = NULL
+		WHERE ported_numbers.did <> excluded.did`, d.did)
+	if err != nil {
+		return nil, err
+	}
 	// The person becomes a visitor. Their pairwise secret must survive, or this operator's apps would see another sub.
 	if _, err := tx.ExecContext(ctx, `UPDATE oidc_subjects SET person = NULL WHERE did = $1`, d.did); err != nil {
 		return nil, err

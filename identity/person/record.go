@@ -150,9 +150,9 @@ func (e *Enrolment) CheckAttributes() error {
 	if !phonePattern.MatchString(e.Phone) {
 		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
 	}
-	for name := range e.Claims {
-		if !claimPattern.MatchString(name) {
-			return reason.New(reason.BadPersonData, "a claim's name consists of lower-case letters, digits and underscores")
+	for name, value := range e.Claims {
+		if !claimPattern.MatchString(name) || value == nil {
+			return reason.New(reason.BadPersonData, "a claim needs a value, and a name of lower-case letters, digits and underscores")
 		}
 	}
 	if encoded, err := json.Marshal(e.Claims); err != nil || len(encoded) > maxClaims {

@@ -268,11 +268,12 @@ func TestApps(t *testing.T) {
 func FuzzCSV(f *testing.F) {
 	f.Add("phone,card,name\n+8613800000001,a.card,\"A, B\"\n\"x\n")
 	f.Add("\ufeffphone,public_key,proof\n+8613800000001,AAAA,AAAA\n1,2\n")
+	f.Add("phone,event,date,address\n+8613800000001,update,2026-01-02,{}\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		reader, err := person.NewCSVReader(strings.NewReader(text))
 		for err == nil {
 			var row person.Row
-			if row, err = reader.Read(); err == nil && row.Err == nil && (row.Phone == "" || row.Card == "" && row.SPKI == nil) {
+			if row, err = reader.Read(); err == nil && row.Err == nil && row.Change == nil && !row.NoCard && (row.Phone == "" || row.Card == "" && row.SPKI == nil) {
 				t.Errorf("accepted %+v", row)
 			}
 		}

@@ -1,6 +1,7 @@
 package person
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,8 @@ func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withd
 }
 
 func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64) error {
-	found, err := store.Changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1`, did, suspended))
+	found, err := store.Changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1 AND (erase_at = 0 OR suspended <= $2)`,
+		did, suspended))
 	if err == nil && !found {
 		return reason.New(reason.UnknownPerson, "")
 	}
@@ -53,6 +55,9 @@ func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64
 func (s *Service) Resume(ctx context.Context, did string) error {
 	if _, err := s.Get(ctx, did); err != nil {
 		return err
+	}
+	if p, err := s.Summary(ctx, did); err != nil || !p.EraseAt.IsZero() {
+		return cmp.Or(err, error(reason.New(reason.ErasurePending, "")))
 	}
 	if err := s.flush(ctx); err != nil { // A queued suspension must not reach the ledger after the resumption.
 		return err
@@ -71,19 +76,25 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	return errors.Join(append(refusals, err)...)
 }
 
-// Erase deletes everything that the database holds about a person. On the ledger it deactivates their DID and withdraws
-// their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
+// Erase deletes at once everything that the database holds about a person. On the ledger it deactivates their DID and
+// withdraws their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
 // follows later.
 func (s *Service) Erase(ctx context.Context, did string) error {
 	if err := s.settleDepartures(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
 		return err
 	}
-	err := s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return remove(ctx, tx, did) })
+	err := s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return erase(ctx, tx, did) })
 	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
 	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
 		return fmt.Errorf("removing deleted data from the database's files: %w", err)
 	}
 	return err
+}
+
+// erase is remove, and also deletes the statement about the person's number.
+func erase(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
+	tx.Change(`DELETE FROM ported_numbers WHERE did = $1 AND phone = (SELECT phone FROM persons WHERE did = $1)`, did)
+	return remove(ctx, tx, did)
 }
 
 // remove deletes a person's rows and returns the withdrawals for the ledger. The first one erases the DID.

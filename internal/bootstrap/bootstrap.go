@@ -67,6 +67,7 @@ type genesisOrg struct {
 	SerialPrefixes []string `json:"serial_prefixes,omitempty"`
 	DNSSuffixes    []string `json:"dns_suffixes,omitempty"`
 	PLMNs          []string `json:"plmns,omitempty"`          // MCC-MNC, such as 234-15
+	NumberRanges   []string `json:"number_ranges,omitempty"`  // E.164 prefixes, such as +4477009
 	HardwareTypes  []string `json:"hardware_types,omitempty"` // OIDs; it owns the hwType values at or below them
 	LineKeys       int      `json:"line_keys,omitempty"`      // number of line keys: line.key, line-2.key, ...
 	ServiceKey     bool     `json:"service_key,omitempty"`    // generate and register service.key
@@ -320,6 +321,9 @@ func (o *genesisOrg) namespaces(f *ledger.Founding) {
 	}
 	for _, v := range o.PLMNs {
 		f.Namespaces = append(f.Namespaces, ledger.FoundingNamespace{Owner: o.Name, Type: ledger.NamespacePLMN, Value: PaddedPLMN(v)})
+	}
+	for _, v := range o.NumberRanges {
+		f.Namespaces = append(f.Namespaces, ledger.FoundingNamespace{Owner: o.Name, Type: ledger.NamespaceE164, Value: v})
 	}
 	for _, v := range o.HardwareTypes {
 		f.Namespaces = append(f.Namespaces, ledger.FoundingNamespace{Owner: o.Name, Type: ledger.NamespaceHardware, Value: v})

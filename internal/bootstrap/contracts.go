@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/match"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/ledger"
@@ -42,6 +43,7 @@ func standardContracts() []standardContract {
 		{consent.Contract, consent.Source, nil},
 		{credential.Contract, credential.Source, nil},
 		{match.Contract, match.Source, nil},
+		{numbers.Contract, numbers.Source, nil},
 		{audittrail.Contract, audittrail.Source, nil},
 		{sealedvalue.Contract, sealedvalue.Source, nil},
 	}

@@ -63,7 +63,7 @@ func (c *Config) calledContracts() (names []string) {
 	if !enabled("persons") { // The other identity components need this one.
 		return []string{"audit"}
 	}
-	names = []string{"audit", "persons", "consent"}
+	names = []string{"audit", "persons", "consent", "numbers"}
 	if enabled(signin.Name) && c.Components[signin.Name] != nil {
 		names = append(names, "apps", "endpoints")
 	}

@@ -150,7 +150,7 @@ type Host interface {
 	// Roles returns the roles with a name that the organisation by has given a key in this contract, oldest first. They
 	// differ in their scopes. There are none while that organisation is not active.
 	Roles(keyID [32]byte, name, by string) []Role
-	// Owns reports whether a name is in a namespace of an organisation. The kind is "serial", "dns" or "plmn".
+	// Owns reports whether a name is in a namespace of an organisation. The kind is "serial", "dns", "plmn" or "e164".
 	Owns(organisation, kind, name string) bool
 }
 

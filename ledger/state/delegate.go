@@ -21,8 +21,10 @@ func (r *registry) activeNamespace(id ledger.OrgID) *ledger.NamespaceRecord {
 }
 
 // delegable reports whether namespaces of a type can be delegated. Serial prefixes cannot, because two organisations
-// may own the same one. The owner of a PLMN delegates the DNS names of its domain.
-func delegable(kind uint64) bool { return kind != ledger.NamespaceSerial }
+// may own the same one. The owner of a PLMN delegates the DNS names of its domain. Only a vote grants phone numbers.
+func delegable(kind uint64) bool {
+	return kind != ledger.NamespaceSerial && kind != ledger.NamespaceE164
+}
 
 // below reports whether n lies strictly within parent.
 func below(n, parent *ledger.Namespace) bool {

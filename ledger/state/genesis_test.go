@@ -108,6 +108,9 @@ func TestGenesisSpoiled(t *testing.T) {
 	plmn := func(v string) func(*ledger.Namespace) {
 		return func(n *ledger.Namespace) { n.Type, n.Value = ledger.NamespacePLMN, v }
 	}
+	e164 := func(v string) func(*ledger.Namespace) {
+		return func(n *ledger.Namespace) { n.Type, n.Value = ledger.NamespaceE164, v }
+	}
 	hardware := func(arc string) func(*ledger.Namespace) {
 		return func(n *ledger.Namespace) { n.Type, n.Value = ledger.NamespaceHardware, arc }
 	}
@@ -201,6 +204,12 @@ func TestGenesisSpoiled(t *testing.T) {
 		{"PLMN of seven digits", func(p *parts) { edit(p, 0, plmn("2340150")) }, false},
 		{"PLMN of two", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234015")) }, false},
 		{"PLMNs of one country", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234016")) }, true},
+		{"number ranges", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+447700900")) }, true},
+		{"number range within another's", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+861380")) }, false},
+		{"number range around another's", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+86")) }, false},
+		{"single number", func(p *parts) { edit(p, 0, e164("+8613800000001")) }, false},
+		{"all numbers", func(p *parts) { edit(p, 0, e164("+")) }, false},
+		{"national number range", func(p *parts) { edit(p, 0, e164("0138")) }, false},
 		{"hardware type", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1.32473")) }, true},
 		{"hardware type that is none", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1.032473")) }, false},
 		{"hardware types of every enterprise", func(p *parts) { edit(p, 0, hardware("1.3.6.1.4.1")) }, false},

@@ -231,6 +231,8 @@ func (h *host) Owns(organisation, kind, name string) bool {
 		return n != nil && n.Owner == owner
 	case "plmn":
 		return r.anyOwner(nameKey{ledger.NamespacePLMN, plmnDigits(name)}, isOwner)
+	case "e164":
+		return r.anyOwner(nameKey{ledger.NamespaceE164, name}, isOwner)
 	}
 	return false
 }

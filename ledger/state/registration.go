@@ -111,6 +111,12 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 			return form()
 		}
 		return r.checkNoOverlap(n)
+	case ledger.NamespaceE164:
+		digits, plus := strings.CutPrefix(n.Value, "+")
+		if !plus || digits == "" || digits[0] == '0' || len(digits) > ledger.MaxRangeDigits || strings.Trim(digits, "0123456789") != "" {
+			return form()
+		}
+		return r.checkNoOverlap(n)
 	case ledger.NamespaceHardware:
 		if _, ok := profile.ParseOID(n.Value); !ok {
 			return form()

@@ -345,8 +345,8 @@ func pkiOrganisation(m *machine, a arguments) starlark.Value {
 func pkiOwns(m *machine, a arguments) starlark.Value {
 	var organisation, kind, name string
 	a.unpack("organisation", &organisation, "kind", &kind, "name", &name)
-	if kind != "serial" && kind != "dns" && kind != "plmn" {
-		m.failf(`pki.owns: the kind is "serial", "dns" or "plmn"`)
+	if kind != "serial" && kind != "dns" && kind != "plmn" && kind != "e164" {
+		m.failf(`pki.owns: the kind is "serial", "dns", "plmn" or "e164"`)
 	}
 	if len(organisation) > 255 || len(name) > 255 {
 		return starlark.False

@@ -90,6 +90,8 @@ tests:
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="token_keys",renewal="automatic"}', values: '86400x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="bad",kind="app_proof",renewal="automatic"}', values: '777600x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="app_proof",renewal="automatic"}', values: '1123200x40'}
+      - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="bad",kind="number_statement",renewal="automatic"}', values: '2505600x40'}
+      - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="number_statement",renewal="automatic"}', values: '3888000x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="bad",kind="foreign_crl",renewal="automatic"}', values: '60x40'}
       - {series: 'quorate_expiry_timestamp_seconds{job="quorate-RenewalFailed",instance="good",kind="foreign_crl",renewal="automatic"}', values: '7200x40'}
       - {series: 'quorate_task_failing{job="quorate-TaskFailing",instance="bad",task="publish the status list"}', values: '1x40'}

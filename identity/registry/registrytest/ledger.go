@@ -1,4 +1,4 @@
-// Package registrytest provides a registry.Ledger in memory that runs the real persons, apps and consent contracts.
+// Package registrytest provides a registry.Ledger in memory that runs the real identity contracts.
 package registrytest
 
 import (
@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/ledger"
@@ -35,11 +36,12 @@ type Consortium struct {
 	requests int
 }
 
-// New returns a consortium with the three contracts deployed.
+// New returns a consortium with the contracts persons, apps, consent and numbers deployed.
 func New(t testing.TB) *Consortium {
 	c := &Consortium{ledger: contracttest.New(), roles: map[[32]byte][]string{}}
 	for name, source := range map[string]string{
 		login.PersonsContract: person.Source, apps.Contract: apps.Source, login.ConsentContract: consent.Source,
+		numbers.Contract: numbers.Source,
 	} {
 		c.Deploy(t, name, source)
 	}
@@ -60,6 +62,7 @@ func (c *Consortium) Deploy(t testing.TB, name, source string) {
 }
 
 // Operator registers an operator and returns its view of the ledger. The view cannot Prove, since there is no log.
+// As in the development consortium, op-one holds the range +86138 and op-two the range +86139.
 func (c *Consortium) Operator(name string) registry.Ledger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,6 +71,11 @@ func (c *Consortium) Operator(name string) registry.Ledger {
 	_, roles := access.Standard(ledger.RoleOperator)
 	for _, r := range roles {
 		c.ledger.Appoint(r.Contract, key, contract.Role{Name: r.Role, Organisation: name})
+	}
+	if prefix := map[string]string{"op-one": "+86138", "op-two": "+86139"}[name]; prefix != "" {
+		c.ledger.Own(name, "e164", prefix)
+		_, _ = c.ledger.Call(contracttest.Call{Contract: numbers.Contract, Command: "record", Signers: []contracttest.Key{key},
+			Arguments: map[string]any{"prefix": prefix, "holder": name}}) // The tests of package numbers notice a failure.
 	}
 	return &view{c, name, key}
 }

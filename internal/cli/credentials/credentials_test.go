@@ -15,6 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/credentials"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
@@ -93,7 +94,31 @@ func TestCredentials(t *testing.T) {
 	t.Run("npm", func(t *testing.T) { testPeer(newGate(t, net, "+8613800000001")) })
 	t.Run("presentation", func(t *testing.T) { testPresentation(newGate(t, net, "+8613800000002")) })
 	t.Run("revocation", func(t *testing.T) { testRevocation(newGate(t, net, "+8613800000003")) })
+	t.Run("number", func(t *testing.T) { testNumber(newGate(t, net, "+8613800000050")) })
 	t.Run("outage", func(t *testing.T) { testOutage(newGate(t, net, "+8613800000004")) })
+}
+
+func testNumber(g *gate) {
+	const rivals = "+8613900000050"
+	must(subscriber.Enrol(g.t.Context(), g.OpOne.Admin, g.OpOne.Issuer(), rivals, nil))
+	g.run(1, "number-not-held", "issue", rivals, "--wallet", g.file("rival"), "--claim", "phone_number")
+
+	os.Remove(g.file("wallet"))
+	g.run(0, "phone_number", "issue", g.phone, "--wallet", g.file("wallet"), "--claim", "phone_number", "--claim", "age_over_18")
+	show := func() string { return g.present(g.challenge(), "--claim", "phone_number") }
+	g.verify(show(), 0, `"phone_number_verified": true`, "--require", "phone_number="+g.phone, "--json")
+
+	// To the verifier, an issuer without the proof of the range is like one that has signed a rival's number.
+	g.write("issuers", strings.ReplaceAll(string(must(os.ReadFile(g.file("issuers")))), `"+86138"`, `"+8613"`))
+	g.verify(show(), 0, `"phone_number_verified": false`, "--json")
+	g.verify(show(), 1, "number-not-held", "--require", "phone_number="+g.phone)
+
+	change := person.Change{Person: g.phone, Event: person.Update, Date: time.Now(), NewPhone: "+8613800000051"}
+	if err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+"update", persons.UpdateRequest{Changes: []person.Change{change}}, nil); err != nil {
+		g.t.Fatal(err)
+	}
+	g.run(0, "op-one    ok", "fetch", "--issuers", g.file("issuers"))
+	g.verify(show(), 1, "revoked")
 }
 
 func testPresentation(g *gate) {

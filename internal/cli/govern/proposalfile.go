@@ -116,7 +116,7 @@ func (f *OperationEncoder) path(path string) string {
 }
 
 var namespaceTypes = map[string]uint64{"serial": ledger.NamespaceSerial, "dns": ledger.NamespaceDNS, "plmn": ledger.NamespacePLMN,
-	"hardware": ledger.NamespaceHardware}
+	"hardware": ledger.NamespaceHardware, "e164": ledger.NamespaceE164}
 
 func (f *OperationEncoder) namespace(_ uint16, raw []byte) ([]byte, error) {
 	var form struct {
@@ -136,7 +136,7 @@ func (f *OperationEncoder) namespace(_ uint16, raw []byte) ([]byte, error) {
 	}
 	kind, ok := namespaceTypes[form.Type]
 	if !ok {
-		return nil, input.Usage(fmt.Errorf("unknown namespace type %q; use serial, dns, plmn or hardware", form.Type))
+		return nil, input.Usage(fmt.Errorf("unknown namespace type %q; use serial, dns, plmn, hardware or e164", form.Type))
 	}
 	if kind == ledger.NamespacePLMN {
 		form.Value = bootstrap.PaddedPLMN(form.Value)

@@ -10,5 +10,5 @@ import (
 // Group returns the commands of an operator's service.
 func Group() cli.Group {
 	return cli.Group{Title: "Run an operator's service:", Commands: []*cobra.Command{newServe(), newACME(), newPerson(), newApp(), newSIM(),
-		newWebhook(), newMatch()}}
+		newWebhook(), newNumber(), newMatch()}}
 }

@@ -141,6 +141,8 @@ func testLogin(p *personTest) {
 	l.post("/bc-authorize", url.Values{"scope": {"openid"}, "login_hint": {"tel:" + carol}}) // This one stays unanswered.
 	l.quorate("", 0, "erased", "person", "erase", carol)
 	l.quorate("", 0, "erased", "person", "erase", dave, "--service", p.OpTwo.AdminFile())
+	p.finishErasures(p.OpOne)
+	p.finishErasures(p.OpTwo)
 	needles := []string{carol[1:], dave[1:], "Carol Lewis", "Dave Bowman"}
 	for _, card := range []string{"c.card", "d.card"} {
 		key := must(login.CardKey(p.card(card)))

@@ -124,6 +124,9 @@ func printMatchReport(w io.Writer, report *match.Report) error {
 	}
 	table := cli.NewTable("NUMBER", "SUBSCRIBER OF", "WARNING", "SOURCE", "EXPIRES")
 	for _, r := range report.Results {
+		for _, source := range r.ClaimedBy {
+			r.SubscriberOf = append(r.SubscriberOf, source+" (unverified)")
+		}
 		operators := strings.Join(r.SubscriberOf, ", ")
 		if len(r.Warnings) == 0 {
 			table.Add(r.Phone, operators, none)
@@ -131,6 +134,9 @@ func printMatchReport(w io.Writer, report *match.Report) error {
 		for _, warning := range r.Warnings {
 			if warning.Reason != "" {
 				warning.Kind += " (" + warning.Reason + ")"
+			}
+			if warning.Unverified {
+				warning.Source += " (unverified)"
 			}
 			table.Add(r.Phone, operators, warning.Kind, warning.Source, warning.Expiry.Format(time.RFC3339))
 		}

@@ -34,11 +34,12 @@ func newPerson() *cobra.Command {
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newPersonEnrol(), newPortIn(),
+	cmd.AddCommand(newPersonEnrol(), newPersonImport(), newPersonList(), newPersonUpdate(), newPersonReport(), newPortIn(),
 		newPersonRoute("show", "Show a person's status, claims, keys and pseudonyms"),
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),
-		newPersonRoute("erase", "Delete a person's data and deactivate their DID; this cannot be undone"),
+		newPersonRoute("erase", "Suspend a person, and after a day delete their data and deactivate their DID"),
+		newPersonRoute("cancel-erasure", "Cancel an erasure or a termination within a day"),
 		newAddKey(), newPasskeyLink(), newRemoveKey(), newPseudonym())
 	return cmd
 }
@@ -87,10 +88,19 @@ func printPerson(w io.Writer, v *persons.View) {
 	}
 	line("did", "%s", v.DID)
 	line("status", "%s", v.Status)
+	if !v.EraseAt.IsZero() {
+		line("erased at", "%s, unless you run quorate person cancel-erasure", v.EraseAt.Format(time.RFC3339))
+	}
 	if v.Record == nil {
 		return
 	}
 	line("phone", "%s", v.Phone)
+	if v.Unverified != "" {
+		line("unverified", "%s", v.Unverified)
+	}
+	if !v.SIMChangedAt.IsZero() {
+		line("SIM changed", "%s", v.SIMChangedAt.Format(time.RFC3339))
+	}
 	for _, name := range slices.Sorted(maps.Keys(v.Claims)) {
 		line("claim", "%s=%v", name, v.Claims[name])
 	}

@@ -2,6 +2,7 @@ package operator_test
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"encoding/base64"
 	"encoding/json"
@@ -81,6 +82,15 @@ func (p *personTest) connect() {
 	p.service = must(person.New(person.Config{DB: env.DB, Ledger: p.ledger, Consortium: consortium}))
 }
 
+// finishErasures does what an operator's service does a day later.
+func (p *personTest) finishErasures(o operatorstest.Operator) {
+	env := o.Env
+	l := registry.New(registry.Config{Client: env.Ledger, Signer: env.ServiceKey, Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
+		Contracts: []string{login.PersonsContract}, Mirror: env.Mirror})
+	later := must(person.New(person.Config{DB: env.DB, Ledger: l, Consortium: "any", Now: func() time.Time { return time.Now().Add(person.ErasureDelay) }}))
+	p.expect("erasing", cmp.Or(later.Maintain(p.t.Context()), p.ledger.Refresh(p.t.Context())), reason.Accepted)
+}
+
 func (p *personTest) file(name string) string { return filepath.Join(p.files, name) }
 
 // run runs "quorate person" and checks its exit code and a part of its output.
@@ -143,6 +153,8 @@ func TestPersons(t *testing.T) {
 	t.Run("login", func(t *testing.T) { testLogin(newPersonTest(t, net)) })
 	t.Run("disclosure and porting", func(t *testing.T) { testServices(newPersonTest(t, net)) })
 	t.Run("outage", func(t *testing.T) { testOutage(newPersonTest(t, net)) })
+	t.Run("changes", func(t *testing.T) { testChanges(newPersonTest(t, net)) })
+	t.Run("ranges", func(t *testing.T) { testRanges(newPersonTest(t, net)) })
 	t.Run("CSV", func(t *testing.T) { testCSV(newPersonTest(t, net)) })
 }
 
@@ -212,7 +224,13 @@ func testErasure(p *personTest) {
 			t.Errorf("the search does not find %q before the erasure", needle)
 		}
 	}
-	p.run(0, "erased", "erase", phone)
+	p.run(0, "cancel-erasure", "erase", phone)
+	p.run(0, id, "list", "--erasing")
+	p.run(1, "erasure-pending", "resume", phone)
+	p.run(0, "active", "cancel-erasure", phone)
+	p.expect("the consent after a cancelled erasure", p.checkConsent(given), reason.Accepted)
+	p.run(0, "cancel-erasure", "erase", phone)
+	p.finishErasures(p.OpOne)
 	var log []byte // A node's files may be compressed.
 	for i := range must(p.Client.Head(t.Context())).Size {
 		log = append(log, must(p.Client.Entry(t.Context(), i))...)

@@ -30,7 +30,7 @@ type servicesTest struct {
 	did, sub string
 }
 
-const erin = "+8613600000001"
+const erin = "+8613902000001"
 
 func testServices(p *personTest) {
 	s, t := &servicesTest{loginTest: &loginTest{personTest: p}}, p.t

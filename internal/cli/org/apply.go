@@ -148,8 +148,8 @@ func (a *application) proposal(admins int) ([]byte, error) {
 	operations := []map[string]any{{"organisation": org}}
 	for _, namespace := range a.namespaces {
 		kind, value, _ := strings.Cut(namespace, ":")
-		if value == "" || !slices.Contains([]string{"serial", "dns", "plmn", "hardware"}, kind) {
-			return nil, fmt.Errorf("invalid --namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC or hardware:OID", namespace)
+		if value == "" || !slices.Contains([]string{"serial", "dns", "plmn", "hardware", "e164"}, kind) {
+			return nil, fmt.Errorf("invalid --namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, hardware:OID or e164:+PREFIX", namespace)
 		}
 		operations = append(operations, map[string]any{"namespace": map[string]string{"owner": a.form.Name, "type": kind, "value": value}})
 	}

@@ -1,11 +1,14 @@
 package persons
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
@@ -19,6 +22,17 @@ const Path = "/admin/persons/"
 // An EnrolRequest is the body of the route enrol.
 type EnrolRequest struct {
 	Persons []person.Enrolment `json:"persons"`
+}
+
+// An UpdateRequest is the body of the route update, which answers with an EnrolResponse.
+type UpdateRequest struct {
+	Changes []person.Change `json:"changes"`
+}
+
+// A ListRequest is the body of the route list, which returns a page of person.Summary.
+type ListRequest struct {
+	admin.PageRequest
+	Erasing bool `json:"erasing,omitempty"` // list only those whose erasure can be cancelled
 }
 
 // An EnrolResponse has a result for each person of the request, in order.
@@ -59,15 +73,20 @@ type Request struct {
 	Pseudonym *person.Possession `json:"pseudonym,omitempty"` // for add-pseudonym
 }
 
-// A View is the answer to a Request: the person after the change. An erased person has only a DID and a status.
+// A View is the answer to a Request: the person after the change. The route erase leaves the record out.
 type View struct {
 	DID    string `json:"did"`
 	Status string `json:"status"`
 	*person.Record
 	Pseudonyms []person.Pseudonym `json:"pseudonyms,omitempty"`
+	EraseAt    time.Time          `json:"erase_at,omitzero"`           // until then, the erasure can be cancelled
+	Unverified string             `json:"number_unverified,omitempty"` // why the operator may not assert the number
 }
 
-type api struct{ service *person.Service }
+type api struct {
+	service *person.Service
+	numbers *numbers.Service
+}
 
 // Route describes a route that manages subscribers.
 func Route(path, action, summary string, revokes bool) admin.Route {
@@ -76,10 +95,13 @@ func Route(path, action, summary string, revokes bool) admin.Route {
 
 func (a api) mount(env *component.Env) {
 	admin.Add(env.Admin, Route(Path+"enrol", "person.enrol", "Enrol subscribers.", false), a.enrol)
-	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Erase a subscriber.", true), a.erase)
+	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Suspend a subscriber, and erase them after a day.", true), a.erase)
+	admin.Add(env.Admin, Route(Path+"update", "person.update", "Change claims and numbers, and report events.", true), a.update)
+	admin.Add(env.Admin, Route(Path+"list", "person.list", "List the subscribers.", false), a.list)
 	for verb, summary := range map[string]string{
 		"show": "Show a subscriber.", "suspend": "Stop a subscriber's logins.", "resume": "End a subscriber's suspension.",
-		"add-key": "Add a login key.", "remove-key": "Remove a login key.",
+		"cancel-erasure": "Cancel an erasure or a termination.",
+		"add-key":        "Add a login key.", "remove-key": "Remove a login key.",
 		"add-pseudonym": "Add a pseudonym for a contract.", "remove-pseudonym": "Remove a pseudonym.",
 	} {
 		route := Route(Path+verb, "person."+verb, summary, verb == "suspend" || strings.HasPrefix(verb, "remove"))
@@ -116,6 +138,8 @@ func (a api) change(ctx context.Context, route, did string, r Request) (err erro
 		err = a.service.Suspend(ctx, did)
 	case "resume":
 		err = a.service.Resume(ctx, did)
+	case "cancel-erasure":
+		err = a.service.CancelErasure(ctx, did)
 	case "add-key":
 		if r.NewKey == nil {
 			return reason.New(reason.BadRequest, "new_key is missing")
@@ -139,8 +163,13 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	pseudonyms, err := a.service.Pseudonyms(ctx, did)
-	return &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms}, err
+	pseudonyms, err1 := a.service.Pseudonyms(ctx, did)
+	summary, err2 := a.service.Summary(ctx, did)
+	view := &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms, EraseAt: summary.EraseAt}
+	if _, err = a.numbers.CheckOwn(ctx, did, p.Phone); numbers.Refused(err) {
+		view.Unverified, err = err.Error(), nil
+	}
+	return view, cmp.Or(err, err1, err2)
 }
 
 func (a api) erase(ctx context.Context, r Request) (*View, error) {
@@ -148,12 +177,29 @@ func (a api) erase(ctx context.Context, r Request) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &View{DID: did, Status: login.Erased}, a.service.Erase(ctx, did)
+	if err := a.service.ScheduleErasure(ctx, did); err != nil {
+		return nil, err
+	}
+	summary, err := a.service.Summary(ctx, did)
+	return &View{DID: did, Status: login.Suspended, EraseAt: summary.EraseAt}, err
+}
+
+func (a api) list(ctx context.Context, r ListRequest) (admin.Page[person.Summary], error) {
+	list, err := a.service.List(ctx, r.Erasing, r.After, r.Size())
+	return admin.NewPage(r.PageRequest, list, func(p person.Summary) string { return p.DID }), err
+}
+
+func (a api) update(ctx context.Context, r UpdateRequest) (*EnrolResponse, error) {
+	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Changes))) // The trail also gets a record for each person.
+	return respond(a.service.Apply(ctx, r.Changes...))
 }
 
 func (a api) enrol(ctx context.Context, r EnrolRequest) (*EnrolResponse, error) {
 	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Persons))) // The trail also gets a record for each person.
-	results, err := a.service.Enrol(ctx, r.Persons...)
+	return respond(a.service.Enrol(ctx, r.Persons...))
+}
+
+func respond(results []person.Enrolled, err error) (*EnrolResponse, error) {
 	if err != nil {
 		return nil, err
 	}

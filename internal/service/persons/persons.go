@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/identity/match"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -25,6 +26,7 @@ import (
 // A Component holds what later components can use once Mount has run. Its fields stay nil if it is disabled.
 type Component struct {
 	Service *person.Service
+	Numbers *numbers.Service
 	// Ledger has a verified copy of the identity contracts.
 	Ledger *registry.Connection
 	// Callouts signs the requests to the operator's own systems.
@@ -43,7 +45,7 @@ type settings struct {
 // contracts names the contracts that the identity services read.
 func contracts() []string {
 	return []string{login.PersonsContract, login.ConsentContract, apps.Contract, endpoints.Name, credential.Contract,
-		disclosure.Contract, match.Contract}
+		disclosure.Contract, match.Contract, numbers.Contract}
 }
 
 // Hook returns the hook that Mount needs in the service's mirror.
@@ -73,9 +75,9 @@ func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 		return err
 	}
 	env.Go(service.Run)
-	env.Check("persons", func(context.Context) error { return ledger.Check() })
-	api{service}.mount(env)
 	c.Service, c.Ledger = service, ledger
+	c.mountNumbers(env)
+	api{service, c.Numbers}.mount(env)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -29,6 +30,9 @@ const LinksPath = persons.Path + "passkey-link"
 
 // PortInPath is the admin route of number porting. POST takes a person.Porting and returns a persons.View.
 const PortInPath = persons.Path + "port-in"
+
+// RenewStatementsPath is the admin route that returns a numbers.Renewal.
+const RenewStatementsPath = persons.NumbersPath + "renew"
 
 // HowToEnable tells an operator how to switch login on.
 const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/guides/operator/README.md shows`
@@ -114,6 +118,8 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 			}
 			return provider.NewPasskeyLink(ctx, did)
 		})
+	add(api, on, persons.Route(RenewStatementsPath, "number.renew", "Obtain the statements about ported numbers that are due.", false),
+		func(ctx context.Context, _ struct{}) (numbers.Renewal, error) { return provider.RenewStatements(ctx) })
 	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
 		func(ctx context.Context, r person.Porting) (*persons.View, error) {
 			if _, err := login.PersonID(r.DID); err == nil {

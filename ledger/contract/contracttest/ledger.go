@@ -108,7 +108,7 @@ func (l *Ledger) Organisation(name string, kinds ...string) *contract.Organisati
 	return o
 }
 
-// Own gives an organisation exactly this name of the kind "serial", "dns" or "plmn".
+// Own gives an organisation exactly this name of the kind "serial", "dns", "plmn" or "e164".
 func (l *Ledger) Own(organisation, kind, name string) {
 	l.Organisation(organisation)
 	l.names[ownedName{organisation, kind, name}] = true

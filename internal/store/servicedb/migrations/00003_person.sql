@@ -3,10 +3,13 @@
 -- that erasure covers it.
 
 CREATE TABLE persons (
-    did       TEXT PRIMARY KEY,
-    phone     TEXT NOT NULL UNIQUE,
-    suspended BIGINT NOT NULL DEFAULT 0 -- 1 stops logins even before the ledger has the suspension
+    did           TEXT PRIMARY KEY,
+    phone         TEXT UNIQUE,               -- NULL once the number has been recycled
+    suspended     BIGINT NOT NULL DEFAULT 0, -- 1 stops logins even before the ledger has the suspension
+    erase_at      BIGINT NOT NULL DEFAULT 0, -- when a scheduled erasure is carried out
+    was_suspended BIGINT NOT NULL DEFAULT 0  -- before that erasure was scheduled
 );
+CREATE INDEX persons_by_erasure ON persons (erase_at) WHERE erase_at > 0;
 
 -- The bodies behind commitments. The ledger says which one is current. A person has several only around a change.
 CREATE TABLE person_records (

@@ -1,0 +1,95 @@
+// Package numbers decides which operator may assert a phone number.
+//
+// The members grant ranges, which are E.164 prefixes, by vote. An operator may assert a number in its own range, or one
+// for which it shows a [Statement] by the range's holder. Statements travel only between operators, so no single number
+// reaches the ledger. [Decide] is the rule, and a [Service] collects the facts for it.
+package numbers
+
+import (
+	"crypto/ed25519"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Lifetime is how long a statement is valid.
+const Lifetime = 90 * 24 * time.Hour
+
+// A Statement is a range holder's word that a number has been ported with a person.
+//
+// It names the person, because the ledger says at every moment which operator serves them. When they port again, port
+// back or are erased, the statement is useless to its recipient at once, although nobody has revoked it.
+type Statement struct {
+	Number    string `json:"number"` // E.164
+	DID       string `json:"did"`
+	Holder    string `json:"holder"` // short names of operators
+	Recipient string `json:"recipient"`
+	Expiry    int64  `json:"expiry"`              // Unix seconds
+	Signature []byte `json:"signature,omitempty"` // Ed25519, by the holder's key in the contract
+}
+
+func (s *Statement) message() []byte {
+	return append([]byte("quorate/number/statement/1\n"), ledger.Encode([]any{s.Number, s.DID, s.Holder, s.Recipient, s.Expiry})...)
+}
+
+// An Assertion is an operator's claim that one of its subscribers has a number. The ledger must name that operator as
+// the person's home.
+type Assertion struct {
+	Operator, DID, Number string
+	Statement             *Statement // what the operator shows; may be nil
+}
+
+// Facts are what the deciding party knows about a number.
+type Facts struct {
+	Holder    string            // of the number's range; empty if it is in none
+	HolderKey ed25519.PublicKey // nil if the holder has signed no statements
+	// Ported is set while the party knows that the number is with another operator than the holder. PortedWith is then
+	// the DID of the person who has it, if that is known.
+	Ported     bool
+	PortedWith string
+	// Subscriber is the DID of the party's own subscriber with this number, if it has one.
+	Subscriber string
+}
+
+// Decide returns nil if an operator may assert a number. Otherwise it returns reason.NumberNotHeld or
+// reason.BadNumberStatement. The error never quotes the number.
+func Decide(a Assertion, f Facts, now time.Time) error {
+	s := a.Statement
+	switch {
+	case f.Holder == "":
+		return reason.New(reason.NumberNotHeld, "the members have granted no range that contains the number")
+	case f.Subscriber != "" && f.Subscriber != a.DID:
+		return reason.New(reason.NumberNotHeld, "this operator has the number for another subscriber")
+	case a.Operator == f.Holder && f.Ported:
+		return reason.New(reason.NumberNotHeld, "the number has been ported away from %s", f.Holder)
+	case a.Operator == f.Holder:
+		return nil
+	case s == nil:
+		return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and %s has no statement for it", f.Holder, a.Operator)
+	case s.Number != a.Number || s.DID != a.DID || s.Recipient != a.Operator || s.Holder != f.Holder:
+		return reason.New(reason.BadNumberStatement, "it names another number, person, recipient or holder")
+	case len(f.HolderKey) != ed25519.PublicKeySize || !ed25519.Verify(f.HolderKey, s.message(), s.Signature):
+		return reason.New(reason.BadNumberStatement, "the current key of %s has not signed it", f.Holder)
+	case s.Expiry <= now.Unix() || s.Expiry > now.Add(Lifetime+time.Hour).Unix():
+		return reason.New(reason.BadNumberStatement, "it has expired, or is valid for more than 90 days")
+	case f.PortedWith != "" && f.PortedWith != a.DID:
+		// Otherwise the holder could take a ported number back by giving it to an accomplice.
+		return reason.New(reason.BadNumberStatement, "an earlier statement gives the number to another person")
+	}
+	return nil
+}
+
+// FindHolder returns the holder of the range that contains a number, or "". lookup returns the holder of exactly one
+// prefix, or "". Ranges do not overlap, and a range has at least 100 numbers.
+func FindHolder(number string, lookup func(prefix string) (string, error)) (holder string, err error) {
+	// Another spelling of a number would escape the records about it.
+	if len(number) > 16 || strings.Trim(strings.TrimPrefix(number, "+"), "0123456789") != "" {
+		return "", nil
+	}
+	for n := 2; n <= min(len(number)-2, 1+ledger.MaxRangeDigits) && holder == "" && err == nil; n++ {
+		holder, err = lookup(number[:n])
+	}
+	return holder, err
+}

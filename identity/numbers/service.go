@@ -1,0 +1,229 @@
+package numbers
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	_ "embed"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// Contract is the name of the standard contract. Its key RangePrefix+PREFIX has the short name of that range's holder.
+const (
+	Contract    = "numbers"
+	RangePrefix = "range/"
+	keyPrefix   = "key/"
+)
+
+// Source is the contract's Starlark source.
+//
+//go:embed numbers.star
+var Source string
+
+// Config configures a Service. All fields are required.
+type Config struct {
+	DB      *sql.DB         // from servicedb.Open, with the operator's subscribers
+	Secrets *secrets.Store  // for DB
+	Ledger  registry.Ledger // its local copy must include Contract and login.PersonsContract
+	Now     func() time.Time
+}
+
+// A Service is one operator's knowledge of numbers. All its state is in the database and on the ledger, so any number
+// of them can work side by side.
+type Service struct {
+	cfg   Config
+	self  string
+	reads *store.Statements
+}
+
+// New returns a service.
+func New(cfg Config) *Service {
+	return &Service{cfg: cfg, self: cfg.Ledger.Operator(), reads: store.NewStatements(cfg.DB)}
+}
+
+// Refused reports whether err is one of the two refusals of Decide, as opposed to a failure to decide.
+func Refused(err error) bool {
+	code, _ := reason.CodeOf(err)
+	return code == reason.NumberNotHeld || code == reason.BadNumberStatement
+}
+
+// get decodes a value of the contract. An absent value is zero.
+func get[T any](l registry.Ledger, key string) (v T, err error) {
+	value, err := l.Get(Contract, key)
+	if err == nil && value != nil {
+		err = cbor.Unmarshal(value, &v)
+	}
+	return v, err
+}
+
+func (s *Service) holderOf(prefix string) (string, error) {
+	return get[string](s.cfg.Ledger, RangePrefix+prefix)
+}
+
+// RecordRanges brings the contract's copy of the ranges up to date. The list comes from a node and is only a hint,
+// because the contract checks every change.
+func (s *Service) RecordRanges(ctx context.Context, namespaces []client.Namespace, organisations []client.Organisation) error {
+	names, holders := map[ledger.OrgID]string{}, map[string]string{}
+	for _, o := range organisations {
+		names[o.ID] = o.Name
+	}
+	for _, n := range namespaces {
+		if n.Type == ledger.NamespaceE164 && holders[n.Value] == "" {
+			if holders[n.Value] = ""; n.Ended == 0 {
+				holders[n.Value] = names[n.Owner]
+			}
+		}
+	}
+	var calls []registry.Call
+	for prefix, holder := range holders {
+		if recorded, err := s.holderOf(prefix); err != nil {
+			return err
+		} else if recorded != holder {
+			calls = append(calls, registry.Call{Contract: Contract, Command: "record", Work: 2 * registry.DefaultWork,
+				Arguments: map[string]any{"prefix": prefix, "holder": holder}})
+		}
+	}
+	if len(calls) == 0 {
+		return nil
+	}
+	refusals, err := s.cfg.Ledger.Call(ctx, calls...)
+	return errors.Join(append(refusals, err)...)
+}
+
+// home returns the operator that serves a person, or "" if the person is unknown or erased.
+func (s *Service) home(did string) (string, error) {
+	id, err := login.PersonID(did)
+	if err != nil {
+		return "", nil
+	}
+	value, err := s.cfg.Ledger.Get(login.PersonsContract, login.PersonPrefix+id)
+	if err != nil || value == nil {
+		return "", err
+	}
+	entry, err := login.ParsePersonEntry(value)
+	if err != nil || entry.Status == login.Erased {
+		return "", err
+	}
+	return entry.Operator, nil
+}
+
+// A state is everything that the operator knows about one number.
+type state struct {
+	Facts
+	row  Statement // from ported_numbers; its Number is empty if there is none
+	with string    // the operator that serves the row's person now, or else the row's recipient; empty if the row is void
+}
+
+const columns = `n.phone, n.did, n.holder, n.recipient, n.expires, n.signature`
+
+func (s *Statement) fields() []any {
+	return []any{&s.Number, &s.DID, &s.Holder, &s.Recipient, &s.Expiry, &s.Signature}
+}
+
+func (s *Service) read(ctx context.Context, number string) (st state, err error) {
+	if st.Holder, err = FindHolder(number, s.holderOf); err != nil {
+		return st, err
+	}
+	if _, err = store.Found(s.reads.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, number), &st.Subscriber); err != nil {
+		return st, err
+	}
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT `+columns+` FROM ported_numbers n WHERE phone = $1`, number), st.row.fields()...)
+	// The holder's own record never expires. Another holder's statement counts until it expires or the range moves.
+	if found && (st.Holder == s.self || st.row.Holder == st.Holder && s.cfg.Now().Unix() < st.row.Expiry) {
+		if st.with = st.row.Recipient; st.row.DID != "" {
+			st.with, err = s.home(st.row.DID)
+		}
+	}
+	if st.Ported = st.with != "" && st.with != st.Holder; st.Ported {
+		st.PortedWith = st.row.DID
+	}
+	if err == nil && st.Holder != "" {
+		st.HolderKey, err = get[[]byte](s.cfg.Ledger, keyPrefix+st.Holder)
+	}
+	return st, err
+}
+
+// shown returns the stored statement, or nil.
+func (st *state) shown() *Statement {
+	if st.row.Signature == nil {
+		return nil
+	}
+	return &st.row
+}
+
+// CheckOwn decides whether this operator may assert a number for one of its subscribers. If that rests on a statement,
+// it returns the statement.
+func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement, error) {
+	st, err := s.read(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	err = Decide(Assertion{s.self, did, number, st.shown()}, st.Facts, s.cfg.Now())
+	if err != nil || st.Holder == s.self {
+		return nil, err
+	}
+	return st.shown(), nil
+}
+
+// Check decides another operator's assertion, and remembers a statement that it accepts.
+func (s *Service) Check(ctx context.Context, a Assertion) error {
+	st, err := s.read(ctx, a.Number)
+	if err != nil {
+		return err
+	}
+	if st.Holder == s.self && st.row.DID != a.DID {
+		a.Statement = nil // The holder has taken the number back, so its own statement is void.
+	}
+	if err := Decide(a, st.Facts, s.cfg.Now()); err != nil || st.Holder == a.Operator || st.Holder == s.self {
+		return err
+	}
+	if bytes.Equal(st.row.Signature, a.Statement.Signature) || st.Ported && st.row.Recipient == a.Operator && st.row.Expiry > a.Statement.Expiry {
+		return nil
+	}
+	return s.store(ctx, a.Statement)
+}
+
+// CheckUnshown decides an operator's assertion that comes without a person and a statement, as in a fraud warning. A
+// ported number passes only if this operator has seen its statement.
+func (s *Service) CheckUnshown(ctx context.Context, operator, number string) error {
+	st, err := s.read(ctx, number)
+	if err != nil {
+		return err
+	}
+	a := Assertion{Operator: operator, Number: number}
+	if st.with == operator {
+		a.DID, a.Statement = st.row.DID, st.shown()
+	}
+	// An operator asks about a number when a customer claims it, so its own record may be the false one.
+	st.Subscriber = ""
+	return Decide(a, st.Facts, s.cfg.Now())
+}
+
+func (s *Service) store(ctx context.Context, t *Statement) error {
+	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did, holder, recipient, expires, signature)
+		VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (phone) DO UPDATE SET did = $2, holder = $3, recipient = $4, expires = $5, signature = $6`,
+		t.Number, t.DID, t.Holder, t.Recipient, t.Expiry, t.Signature)
+	if err != nil {
+		return fmt.Errorf("storing a statement: %w", err)
+	}
+	return nil
+}
+
+// Ported returns at most limit of the ported numbers that the operator knows, in order, starting after a number. One
+// without a signature has no statement yet.
+func (s *Service) Ported(ctx context.Context, after string, limit int) ([]Statement, error) {
+	return store.Collect(ctx, s.cfg.DB, (*Statement).fields,
+		`SELECT `+columns+` FROM ported_numbers n WHERE phone > $1 ORDER BY phone LIMIT $2`, after, limit)
+}

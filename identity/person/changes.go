@@ -1,0 +1,317 @@
+package person
+
+// This file applies what the operator's own systems report about subscribers and their numbers.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Events that a Change reports.
+const (
+	Update      = "update"      // changes claims or the number; the DID and every sub stay
+	SIMChange   = "sim-change"  // the number has got another SIM
+	Termination = "termination" // the contract has ended; see ScheduleErasure
+	Recycled    = "recycled"    // like Termination, and the number is free for its next owner at once
+	Ported      = "ported"      // like Recycled, but the number has left for the operator To without its subscriber's DID
+)
+
+// A Change is one event in the life of a subscriber or a number.
+type Change struct {
+	Person string `json:"person"` // a phone number or a DID; Recycled and Ported need a number
+	Event  string `json:"event"`
+	// Date is when the event happened. Only an Update without NewPhone may leave it out.
+	Date     time.Time      `json:"date,omitzero"`
+	NewPhone string         `json:"new_phone,omitempty"` // for Update
+	Claims   map[string]any `json:"claims,omitempty"`    // for Update; null removes a claim, and unnamed claims stay
+	To       string         `json:"to,omitempty"`        // for Ported; an operator's short name
+}
+
+func (c *Change) ends() bool {
+	return c.Event == Termination || c.Event == Recycled || c.Event == Ported
+}
+
+func (c *Change) check(now time.Time) error {
+	switch {
+	case !c.ends() && c.Event != Update && c.Event != SIMChange:
+		return reason.New(reason.BadPersonData, "the event must be update, sim-change, termination, recycled or ported")
+	case !phonePattern.MatchString(c.Person) && (!strings.HasPrefix(c.Person, "did:") || c.Event == Recycled || c.Event == Ported):
+		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims) > 0):
+		return reason.New(reason.BadPersonData, "an update needs a new number or a claim, and no other event takes them")
+	case (c.Event == Ported) != (c.To != "") || c.To != "" && !ledger.ValidName(c.To):
+		return reason.New(reason.BadPersonData, "the event ported needs the short name of an operator, and no other event takes one")
+	case c.Date.IsZero() && (c.Event != Update || c.NewPhone != ""):
+		return reason.New(reason.BadPersonData, "the event needs its date")
+	}
+	return checkDate(c.Date, now)
+}
+
+func checkDate(date, now time.Time) error {
+	if !date.IsZero() && (date.Unix() <= 0 || date.After(now.Add(5*time.Minute))) {
+		return reason.New(reason.BadPersonData, "the date %s is in the future or before 1970", date.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// A step is a valid change that has yet to be stored.
+type step struct {
+	Change
+	result     *Enrolled
+	phone      string  // the number before the change; empty if the person has none
+	old        *Person // nil if the change ends the subscription
+	next       Record
+	commitment []byte // of next, if that differs from the old record
+}
+
+// Apply applies up to MaxEnrolments changes in order, and returns a result for each. Existing is set if a change had been
+// applied before. The changes share ledger transactions. If Apply itself fails, repeat the call.
+func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, error) {
+	if len(changes) > MaxEnrolments {
+		return nil, reason.New(reason.TooLarge, "a request can have at most %d changes", MaxEnrolments)
+	}
+	if err := s.settleDepartures(ctx); err != nil { // A person who has just been ported is not ours to change.
+		return nil, err
+	}
+	results := make([]Enrolled, len(changes))
+	var steps []*step
+	touched := map[string]bool{}
+	for i := 0; i < len(changes); i++ {
+		results[i] = Enrolled{}
+		st := &step{Change: changes[i], result: &results[i]}
+		err := s.plan(ctx, st)
+		if _, refused := reason.CodeOf(err); err != nil && !refused || is(err, reason.RegistryStale) {
+			return nil, err
+		}
+		names := []string{st.Person, st.NewPhone, st.phone, st.result.DID}
+		if slices.ContainsFunc(names, func(name string) bool { return touched[name] }) { // The change depends on an earlier one.
+			if err := s.commit(ctx, steps); err != nil {
+				return nil, err
+			}
+			steps, touched, i = nil, map[string]bool{}, i-1
+		} else if err != nil {
+			results[i] = Enrolled{Err: err}
+		} else if !st.result.Existing {
+			steps = append(steps, st)
+			for _, name := range names {
+				touched[name] = name != ""
+			}
+		}
+	}
+	return results, s.commit(ctx, steps)
+}
+
+// plan checks a change and fills in its step. It writes nothing.
+func (s *Service) plan(ctx context.Context, st *step) error {
+	if err := st.check(s.now()); err != nil {
+		return err
+	}
+	var eraseAt int64
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at FROM persons
+		WHERE did = $1 OR phone = $1`, st.Person), &st.result.DID, &st.phone, &eraseAt)
+	if err != nil {
+		return err
+	}
+	if phonePattern.MatchString(st.Person) {
+		st.phone = st.Person
+		released, err := releasedAt(ctx, s.reads, st.phone)
+		switch order := cmp.Compare(st.Date.UnixMilli(), released); {
+		case err != nil:
+			return err
+		case eraseAt != 0 && st.ends(): // The number is still with its former owner.
+		case st.Date.IsZero() || order > 0 || order == 0 && st.Event == SIMChange:
+		case order == 0 && (st.ends() || st.NewPhone != ""):
+			*st.result = Enrolled{Existing: true}
+			return nil
+		default:
+			return outdated(released)
+		}
+		if eraseAt != 0 && !st.ends() {
+			return reason.New(reason.ErasurePending, "")
+		}
+	}
+	switch {
+	case !found && st.Event != Recycled && st.Event != Ported:
+		return reason.New(reason.UnknownPerson, "")
+	case st.ends():
+		return nil
+	}
+	return s.planRecord(ctx, st)
+}
+
+// releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
+func releasedAt(ctx context.Context, q store.Querier, phone string) (int64, error) {
+	times, err := store.Collect(ctx, q, store.Single[int64], `SELECT released_at FROM released_numbers WHERE phone = $1`, phone)
+	return cmp.Or(times...), err
+}
+
+func outdated(released int64) error {
+	return reason.New(reason.OutdatedEvent, "the number lost its owner at %s", time.UnixMilli(released).UTC().Format(time.RFC3339))
+}
+
+// planRecord computes the person's next record.
+func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
+	if st.old, err = s.Get(ctx, st.result.DID); err != nil {
+		return err
+	}
+	next := st.old.Record
+	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), map[string]any{}
+	maps.Copy(next.Claims, st.old.Claims)
+	maps.Copy(next.Claims, st.Claims)
+	maps.DeleteFunc(next.Claims, func(_ string, value any) bool { return value == nil })
+	if err := (&Enrolment{Phone: next.Phone, Claims: next.Claims}).CheckAttributes(); err != nil {
+		return err
+	}
+	if st.NewPhone != "" && st.NewPhone != st.phone {
+		if _, err := s.DID(ctx, st.NewPhone); !is(err, reason.UnknownPerson) {
+			return cmp.Or(err, error(reason.New(reason.PhoneTaken, "another subscriber has the new number")))
+		}
+	}
+	// For the new number, a move to this person's SIM is a swap. A link that was sent earlier may be in the wrong hands.
+	moved := next.Phone != st.old.Phone
+	if date := st.Date.UTC().Truncate(time.Second); (st.Event == SIMChange || moved) && date.After(next.SIMChangedAt) {
+		next.SIMChangedAt = date
+	}
+	if moved {
+		next.Link = nil
+	}
+	st.next = next
+	return nil
+}
+
+// retracts reports whether the change makes something untrue that a credential may say.
+func (st *step) retracts() bool {
+	for name, value := range st.old.Claims {
+		if !reflect.DeepEqual(value, st.next.Claims[name]) {
+			return true
+		}
+	}
+	return st.next.Phone != st.old.Phone
+}
+
+// commit stores steps that concern different persons and numbers, and publishes them.
+func (s *Service) commit(ctx context.Context, steps []*step) error {
+	var calls []registry.Call
+	var callers []*step
+	err := s.queue(ctx, func(tx *store.Tx) (list []withdrawal, err error) {
+		for _, st := range steps {
+			var more []withdrawal
+			if st.ends() {
+				more, err = s.end(ctx, tx, st)
+			} else if err = s.stageChange(ctx, tx, st); st.commitment != nil {
+				call := personCall("update", idOf(st.old.DID))
+				call.Arguments["version"], call.Arguments["commitment"] = st.next.Version, st.commitment
+				calls, callers = append(calls, call), append(callers, st)
+			}
+			if list = append(list, more...); err != nil {
+				return nil, err
+			}
+		}
+		return list, nil
+	})
+	if err != nil {
+		return fmt.Errorf("storing the changes: %w", err)
+	}
+	if slices.ContainsFunc(steps, (*step).ends) {
+		_ = s.flush(ctx) // The suspensions are in effect here, and Run retries them.
+	}
+	if len(calls) > 0 {
+		refusals, err := s.cfg.Ledger.Call(ctx, calls...)
+		if err != nil {
+			return fmt.Errorf("publishing the commitments: %w", err)
+		}
+		for i, st := range callers {
+			if st.result.Err = refusals[i]; registry.Refused(refusals[i], refusedChanged) {
+				st.result.Err = reason.New(reason.PersonChanged, "")
+			}
+		}
+	}
+	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+		for _, st := range steps {
+			if !st.ends() && st.result.Err == nil {
+				st.complete(tx)
+			}
+		}
+		return tx.Err()
+	})
+}
+
+// stageChange stores a step's record, unless it equals the old one.
+func (s *Service) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
+	if !st.retracts() && len(st.next.Claims) == len(st.old.Claims) && st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
+		st.result.Existing = true
+		return nil
+	}
+	st.next.Version++
+	s.cfg.Trail.Record(tx, keyChange(st.old.DID, "person."+st.Event, st.next.Version))
+	st.revokeCredentials(tx)
+	st.commitment, err = storeRecord(ctx, tx, st.old.DID, st.next)
+	return err
+}
+
+// revokeCredentials runs before the ledger has the change, in case of a crash, and afterwards for those issued meanwhile.
+func (st *step) revokeCredentials(tx *store.Tx) {
+	if st.retracts() {
+		tx.Change(`UPDATE credentials SET did = NULL WHERE did = $1`, st.old.DID)
+	}
+}
+
+// complete makes the other tables follow a record that the ledger has. It also runs for a repeated change, which
+// thereby finishes one that was interrupted.
+func (st *step) complete(tx *store.Tx) {
+	did := st.old.DID
+	st.revokeCredentials(tx)
+	tx.Change(`DELETE FROM match_subscribers WHERE did = $1`, did)
+	commitment := st.commitment
+	if commitment == nil {
+		commitment = st.old.Commitment
+	}
+	tx.Change(`DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`, did, int64(st.next.Version), commitment)
+	if st.NewPhone == "" || st.NewPhone == st.phone {
+		return
+	}
+	st.result.Existing = false
+	if !tx.Change(`UPDATE persons SET phone = $2 WHERE did = $1 AND NOT EXISTS (SELECT 1 FROM persons WHERE phone = $2)`, did, st.NewPhone) {
+		st.result.Err = reason.New(reason.PhoneTaken, "another subscriber has just got the new number; give this one another")
+	} else {
+		st.release(tx)
+	}
+}
+
+// release records that the step's number has lost its owner.
+func (st *step) release(tx *store.Tx) {
+	if st.phone != "" {
+		tx.Change(`INSERT INTO released_numbers (phone, released_at) VALUES ($1, $2) ON CONFLICT (phone)
+			DO UPDATE SET released_at = $2 WHERE released_numbers.released_at < $2`, st.phone, st.Date.UnixMilli())
+	}
+}
+
+// end stores an event that ends a subscription, and returns the withdrawals for the ledger.
+func (s *Service) end(ctx context.Context, tx *store.Tx, st *step) ([]withdrawal, error) {
+	st.release(tx)
+	switch st.Event {
+	case Recycled:
+		tx.Change(`DELETE FROM ported_numbers WHERE phone = $1`, st.phone)
+	case Ported:
+		tx.Change(`INSERT INTO ported_numbers (phone, recipient) VALUES ($1, $2) ON CONFLICT (phone) DO UPDATE
+			SET did = '', holder = '', recipient = $2, expires = 0, signature = NULL WHERE ported_numbers.recipient <> $2`, st.phone, st.To)
+	}
+	if st.result.DID == "" {
+		return nil, tx.Err()
+	}
+	if st.Event != Termination {
+		tx.Change(`UPDATE persons SET phone = NULL WHERE did = $1 AND phone = $2`, st.result.DID, st.phone)
+	}
+	return s.scheduleErasure(ctx, tx, st.result.DID, "person."+st.Event)
+}

@@ -1,0 +1,128 @@
+package person
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// ErasureDelay is how long an erasure can be cancelled.
+const ErasureDelay = 24 * time.Hour
+
+// releaseMemory is how long the service remembers that a number lost its owner.
+const releaseMemory = 2 * 365 * 24 * time.Hour
+
+// A Summary is what the database says about a subscriber, without a check against the ledger.
+type Summary struct {
+	DID       string    `json:"did"`
+	Phone     string    `json:"phone,omitempty"` // empty once the number has been recycled
+	Suspended bool      `json:"suspended,omitempty"`
+	EraseAt   time.Time `json:"erase_at,omitzero"`
+}
+
+// List returns at most limit subscribers whose DIDs follow after, in order. With erasing, it returns only those whose
+// erasure can be cancelled.
+func (s *Service) List(ctx context.Context, erasing bool, after string, limit int) ([]Summary, error) {
+	where := ""
+	if erasing {
+		where = " AND erase_at > 0"
+	}
+	return s.summaries(ctx, `did > $1`+where+` ORDER BY did LIMIT $2`, after, limit)
+}
+
+// Summary returns one subscriber's summary, or reason.UnknownPerson.
+func (s *Service) Summary(ctx context.Context, did string) (Summary, error) {
+	list, err := s.summaries(ctx, `did = $1`, did)
+	if len(list) == 0 {
+		return Summary{}, cmp.Or(err, error(reason.New(reason.UnknownPerson, "")))
+	}
+	return list[0], nil
+}
+
+func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]Summary, error) {
+	list, err := store.Collect(ctx, s.cfg.DB, func(p *Summary) []any { return []any{&p.DID, &p.Phone, &p.Suspended, store.Millis(&p.EraseAt)} },
+		`SELECT did, coalesce(phone, ''), suspended <> 0, erase_at FROM persons WHERE `+where, args...)
+	for i, p := range list {
+		if list[i].EraseAt = p.EraseAt.UTC(); p.EraseAt.UnixMilli() == 0 {
+			list[i].EraseAt = time.Time{}
+		}
+	}
+	return list, err
+}
+
+// ScheduleErasure suspends a person at once, and has Run erase them after ErasureDelay. Repeating the call keeps the
+// first time. It may return reason.WithdrawalPending, as Suspend does.
+func (s *Service) ScheduleErasure(ctx context.Context, did string) error {
+	if err := s.settleDepartures(ctx); err != nil {
+		return err
+	}
+	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.scheduleErasure(ctx, tx, did, "") })
+}
+
+// scheduleErasure returns the withdrawals for the ledger. It records the action in the audit trail, unless that is empty.
+func (s *Service) scheduleErasure(ctx context.Context, tx *store.Tx, did, action string) ([]withdrawal, error) {
+	tx.Change(`UPDATE persons SET erase_at = $2, was_suspended = suspended WHERE did = $1 AND erase_at = 0`,
+		did, s.now().Add(ErasureDelay).UnixMilli())
+	if action != "" {
+		s.cfg.Trail.Record(tx, audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.OK})
+	}
+	return suspend(ctx, tx, did, false)
+}
+
+// CancelErasure cancels a scheduled erasure, and resumes the person unless they were suspended before it. If only the
+// resumption fails, call Resume.
+func (s *Service) CancelErasure(ctx context.Context, did string) error {
+	p, err := s.Summary(ctx, did)
+	if err != nil {
+		return err
+	}
+	if p.Phone == "" {
+		return reason.New(reason.PhoneTaken, "the person's number has been recycled; first give them a number with an update")
+	}
+	var wasSuspended int64
+	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+		found, err := tx.Row(`UPDATE persons SET erase_at = 0 WHERE did = $1 AND phone = $2 AND erase_at > $3 RETURNING was_suspended`,
+			[]any{did, p.Phone, s.now().UnixMilli()}, &wasSuspended)
+		if err == nil && !found {
+			return reason.New(reason.BadRequest, "the person has no erasure that can be cancelled")
+		}
+		tx.Change(`DELETE FROM released_numbers WHERE phone = $1`, p.Phone)
+		return tx.Err()
+	})
+	if err != nil || wasSuspended != 0 {
+		return err
+	}
+	return s.Resume(ctx, did)
+}
+
+// eraseDue erases some of the persons whose time has come, and queues their withdrawals.
+func (s *Service) eraseDue(ctx context.Context) error {
+	now := s.now()
+	due, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
+		`SELECT did FROM persons WHERE erase_at > 0 AND erase_at <= $1 LIMIT $2`, now.UnixMilli(), MaxEnrolments)
+	if err != nil || len(due) == 0 {
+		return err
+	}
+	err = s.queue(ctx, func(tx *store.Tx) (list []withdrawal, _ error) {
+		for _, did := range slices.Sorted(slices.Values(due)) {
+			// This locks the row against a cancellation and against other instances.
+			if !tx.Change(`UPDATE persons SET suspended = 1 WHERE did = $1 AND erase_at > 0 AND erase_at <= $2`, did, now.UnixMilli()) {
+				continue
+			}
+			more, err := erase(ctx, tx, did)
+			if err != nil {
+				return nil, err
+			}
+			s.cfg.Trail.Record(tx, audittrail.Event{Action: "person.erased", Target: "person:" + did, Result: audittrail.OK})
+			list = append(list, more...)
+		}
+		tx.Change(`DELETE FROM released_numbers WHERE released_at < $1`, now.Add(-releaseMemory).UnixMilli())
+		return list, tx.Err()
+	})
+	return cmp.Or(err, store.Scrub(ctx, s.cfg.DB))
+}

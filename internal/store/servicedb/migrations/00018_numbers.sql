@@ -1,0 +1,18 @@
+-- +goose Up
+-- Ported numbers (identity/numbers): those that have left this operator's ranges, those of its subscribers, and those
+-- whose statements other operators have shown. A row is deleted soon after its person is erased.
+CREATE TABLE ported_numbers (
+    phone     TEXT PRIMARY KEY,
+    did       TEXT NOT NULL DEFAULT '', -- empty if an admin reported the porting and the recipient has not asked yet
+    holder    TEXT NOT NULL DEFAULT '',
+    recipient TEXT NOT NULL DEFAULT '',
+    expires   BIGINT NOT NULL DEFAULT 0, -- Unix seconds, as in the statement
+    signature BYTEA                      -- NULL until there is a statement
+);
+
+-- When each number last lost its owner (identity/person). An event from before that time concerns the former owner.
+CREATE TABLE released_numbers (
+    phone       TEXT PRIMARY KEY,
+    released_at BIGINT NOT NULL
+);
+CREATE INDEX released_numbers_by_time ON released_numbers (released_at);
