@@ -91,7 +91,8 @@ func testRecycling(w *world) {
 	recycled := person.Change{Person: alicePhone, Event: person.Recycled, Date: w.daysAgo(5)}
 	w.apply(recycled, reason.Accepted)
 	expect(w.t, "an old export", enrol(person.Enrolment{Phone: alicePhone, NoCard: true, SIMChangedAt: w.daysAgo(400)}), reason.OutdatedEvent)
-	next := w.enrol(alicePhone, newCard())
+	next := must(w.Enrol(ctx, person.Enrolment{Phone: alicePhone, NoCard: true}))[0].DID
+	expect(w.t, "the former owner's link", errOf(w.Onboarding(ctx, alicePhone, w.daysAgo(6))), reason.BadOnboardingLink)
 	expect(w.t, "cancelling after the recycling", w.CancelErasure(ctx, w.alice), reason.PhoneTaken)
 
 	// The same file is imported again.

@@ -1,6 +1,7 @@
 package person
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -19,7 +20,10 @@ func (s *Service) Onboarding(ctx context.Context, phone string, sent time.Time) 
 	if is(err, reason.UnknownPerson) || err == nil && (p.Status != login.Active || p.HadKey && p.KeyChangedAt.Unix() >= sent.Unix()) {
 		return nil, reason.New(reason.BadOnboardingLink, "")
 	}
-	return p, err
+	if released, failure := releasedAt(ctx, s.reads, phone); err != nil || failure != nil || released < sent.UnixMilli() {
+		return p, cmp.Or(err, failure)
+	}
+	return nil, reason.New(reason.BadOnboardingLink, "") // It went to the number's former owner.
 }
 
 // Onboard adds a passkey to a person from Onboarding. Of several concurrent calls, only one succeeds. The key has a
