@@ -58,7 +58,7 @@ func TestOnboarding(t *testing.T) {
 	s := o.connect(false)
 	o.imported(bobNumber, oldSIM)
 	passkey, b := o.authenticator(), newTab().open(shop.authorizeURL("openid profile"))
-	b.askForLink("138 0000 0002").shows(t, http.StatusOK, "Your number: &#43;8613800000002")
+	b.askForLink("139 0000 0002").shows(t, http.StatusOK, "Your number: &#43;8613900000002")
 	stored := must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT body FROM webhook_events UNION SELECT data FROM oidc_sessions`))
 	if len(stored) != 2 || strings.Contains(strings.Join(stored, ""), bobNumber[1:]) {
 		t.Errorf("the database has %q", stored)
