@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -174,6 +175,10 @@ func (s *Stage) SetTime(t time.Time) {
 		s.Check(fmt.Errorf("the clock cannot go back from %v to %v", now, t))
 	}
 	s.World.SetTime(t)
+	if s.keyrings != "" {
+		// Verified reads need a block of the new time. A refused call makes one sooner than the node's heartbeat.
+		s.Refused(reason.BadArguments, "op-one", Call{Contract: sealedvalue.Contract, Command: "store"})
+	}
 }
 
 // Submit has an organisation submit calls, which must all be accepted. It returns the last one's result.

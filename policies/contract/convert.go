@@ -1,7 +1,6 @@
 package contract
 
 import (
-	"encoding/json"
 	"maps"
 	"math/big"
 	"slices"
@@ -88,7 +87,7 @@ func (m *machine) chargeRecord(n int) {
 	m.charge(n * entryWork)
 }
 
-// adopt converts a decoded value to Starlark. A record's keys are in sorted order, and a JSON number is its text.
+// adopt converts a decoded value to Starlark. A record's keys are in sorted order.
 func (m *machine) adopt(v any) starlark.Value {
 	m.charge(elementWork)
 	switch v := v.(type) {
@@ -96,8 +95,6 @@ func (m *machine) adopt(v any) starlark.Value {
 		return starlark.Bool(v)
 	case *big.Int:
 		return m.checkInteger(starlark.MakeBigInt(v))
-	case json.Number:
-		return m.adopt(string(v))
 	case string:
 		m.allocate(elementSize + len(v))
 		return starlark.String(v)

@@ -1,8 +1,6 @@
 package contract
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -134,34 +132,4 @@ func (m *machine) pageOfKeys(prefix string, item starlark.Value, after string, l
 		return true
 	})
 	return starlark.NewList(items), next
-}
-
-// Evaluate runs a top-level function of a contract on local data, without a ledger and with the limits of a query.
-//
-// Each argument is a JSON text. Every number in it reaches the function as a string with the number's exact text,
-// which the library's function decimal converts. An object's keys are in sorted order. The result is JSON as
-// [contract.ValueToJSON] writes it. If the function refuses, the error is a *[contract.Refusal].
-func Evaluate(source []byte, function string, args ...[]byte) (json.RawMessage, error) {
-	p, err := newRuntime().load(sourceName, source, false)
-	if err != nil {
-		return nil, err
-	}
-	fn, ok := p.globals[function].(*starlark.Function)
-	if !ok {
-		return nil, fmt.Errorf("%w: %q", contract.ErrUnknownFunction, function)
-	}
-	decoded := make([]any, len(args))
-	for i, text := range args {
-		d := json.NewDecoder(bytes.NewReader(text))
-		d.UseNumber()
-		if !json.Valid(text) || d.Decode(&decoded[i]) != nil {
-			return nil, fmt.Errorf("%w: argument %d is not valid JSON", contract.ErrBadArguments, i+1)
-		}
-	}
-	m := newMachine(contract.MaxQueryWork, maxQueryMemory)
-	var result any
-	if err := m.run(func() { result = m.export(m.call(fn, m.elements(m.adopt(decoded))...), 0) }); err != nil {
-		return nil, err
-	}
-	return contract.ValueToJSON(result)
 }

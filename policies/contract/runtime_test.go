@@ -232,28 +232,6 @@ paged_query("first", lambda: [n for _, n in state.scan("k/", after = "k/100", li
 	}
 }
 
-func TestEvaluate(t *testing.T) {
-	source := readFile(t, "testdata/roaming.star")
-	group := func(home, visitor string) string {
-		return `{"condition": {"kind": "Unconditional"}, "serviceGroups": [{"homeTadigs": ["` + home + `"], "visitorTadigs": ["` +
-			visitor + `"], "services": [{"service": "data", "usagePricing": {"ratingPlan": {"balancedRate": {"linearPrice": 1.005},
-			"unbalancedRate": {"thresholds": [{"start": 0, "fixedPrice": 10, "linearPrice": 2e-1}]}}}}]}]}`
-	}
-	tariff := []byte(`{"A": ` + group("B", "A") + `, "B": ` + group("A", "B") + `}`)
-	usage := `{"inbound": [{"service": "data", "usage": 3.5, "homeTadig": "B", "visitorTadig": "A"}],
-		"outbound": [{"service": "data", "usage": 1, "homeTadig": "A", "visitorTadig": "B"}]}`
-
-	// As a float, 1.005 would round down. Inbound is 1.005 + 10 + 2.5 × 0.2.
-	const want = `{"inbound":{"data":1151},"outbound":{"data":101}}`
-	if got, err := Evaluate(source, "rate", tariff, []byte(usage)); err != nil || string(got) != want {
-		t.Errorf("got %s, %v; want %s", got, err, want)
-	}
-	_, err := Evaluate(source, "rate", tariff, []byte(strings.ReplaceAll(usage, "data", "voice")))
-	if refusal, ok := errors.AsType[*contract.Refusal](err); !ok || refusal.Message != "voice has no price" {
-		t.Errorf("an unpriced service: got %v", err)
-	}
-}
-
 func BenchmarkCall(b *testing.B) {
 	l, call := deploy(b, "def f(key, n):\n  state.put(key, {'n': state.get(key, {'n': 0})['n'] + n})\ncommand(f, key = str, n = int)")
 	call.Arguments = map[string]any{"key": "counter", "n": 1}

@@ -136,8 +136,11 @@ func (d *desk) cloud() {
 	d.Appoint("op-one", cloud.Contract, "seller", "", op)
 	d.Appoint("op-one", cloud.Contract, "portal", "", op)
 	d.Appoint("op-one", cloud.Contract, "meter", "", d.device)
-	d.Call("op-one", cloud.Contract, "product", scenarios.Args{"id": "line", "fee": 1, "peak": 1, "off_peak": 1})
-	d.Call("op-one", cloud.Contract, "authorise", scenarios.Args{"portal": "op-one", "start": 0, "end": time.Now().Unix() + 86400, "commission": 0})
+	d.Call("op-one", cloud.Contract, "product", scenarios.Args{"id": "line"})
+	prices := d.Seal("op-one", "cloud/prices/line", []byte(`{"fee": 7}`))
+	d.Call("op-one", cloud.Contract, "authorise", scenarios.Args{"product": "line", "portal": "op-one", "start": 0, "end": time.Now().Unix() + 86400,
+		"prices": prices, "arbiter": "regulator"})
+	d.Call("op-one", cloud.Contract, "agree", scenarios.Args{"product": "line", "prices": prices, "arbiter": "regulator"})
 	const token = "a-long-secret-token"
 	url, stop := d.serve(scenario, "--signer", d.signer, "--meter", fmt.Sprintf("%x", d.KeyID(d.device)), "--orders", filepath.Join(d.dir, "orders"),
 		"--token-file", d.write("token", token+"\n"))
@@ -146,6 +149,10 @@ func (d *desk) cloud() {
 	d.Check(json.Unmarshal(d.curl(`"state":"acknowledged"`, url+"/productOrder", "--oauth2-bearer", token, "-d", `{"@type": "ProductOrder",
 		"productOrderItem": [{"@type": "ProductOrderItem", "id": "1", "action": "add",
 		"product": {"@type": "Product", "productSpecification": {"@type": "ProductSpecificationRef", "id": "line"}}}]}`), &order))
+
+	var invoice strings.Builder
+	d.Check(d.run(d.Ctx, scenario, &invoice, "invoice", order.ID, "2014-04", "--keys", string(d.Sealer("op-one").Keys)))
+	d.Equal(invoice.String(), strings.HasPrefix(invoice.String(), "Fees 0 and traffic 0"), true)
 
 	// The contract knows the meter by its signature, and refuses only the day.
 	err := d.run(d.Ctx, scenario, io.Discard, "meter", order.ID, d.write("traffic.csv", "timestamp,value\n2014-04-10 00:04:00,1\n"), "--shift", "1",

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,11 +23,8 @@ import (
 // Contract is the name under which the contract is deployed.
 const Contract = "cloud"
 
-// The contract's refusal codes that the adapter handles.
-const (
-	unknown         = 3
-	alreadyReported = 9
-)
+// alreadyReported is the contract's refusal code for a meter's second report of a day.
+const alreadyReported = 9
 
 //go:embed cloud.star
 var source string
@@ -37,9 +35,11 @@ func Scenario() scenarios.Scenario {
 		Name:      "cloud",
 		Summary:   "Order any member's product at one portal, and agree on the bill",
 		Contracts: map[string]string{Contract: source},
-		Commands:  func(cli scenarios.CLI) []*cobra.Command { return []*cobra.Command{newServe(cli), newMeter(cli)} },
-		Story:     story,
-		Load:      load,
+		Commands: func(cli scenarios.CLI) []*cobra.Command {
+			return []*cobra.Command{newServe(cli), newMeter(cli), newInvoice(cli)}
+		},
+		Story: story,
+		Load:  load,
 	}
 }
 
@@ -48,8 +48,9 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --signer KEY --meter KEY_ID --orders DIR",
 		Short: "Take TMF622 product orders",
-		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product, the quantity and a
-commitment. The order itself stays in the directory --orders. Any address but the loopback needs --token-file and TLS.`,
+		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product and the quantity, and
+delivers the sealed configuration to the seller. The customer's details stay in the directory --orders. Any address
+but the loopback needs --token-file and TLS.`,
 		Example: "  quorate scenario cloud serve --signer portal.key --meter $METER --orders orders",
 	}
 	endpoint.Flags(cmd, "127.0.0.1:8622")
@@ -111,4 +112,25 @@ A day can be reported only once, so the file must have all of its samples. Days 
 		outcome, err := Report(s.Cmd.Context(), s.Ledger, args[0], days)
 		return errors.Join(err, s.Print(outcome, "Reported %d days, and skipped %d that were already reported.", outcome.Reported, outcome.Skipped))
 	})
+}
+
+func newInvoice(cli scenarios.CLI) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "invoice ORDER MONTH --keys DIR",
+		Short:   "Price an order's agreed usage in a month by its sealed prices",
+		Example: "  quorate scenario cloud invoice $ORDER 2030-01 --keys encryption-keys",
+		Args:    cobra.ExactArgs(2),
+	}
+	return cli.Reading(cmd, scenarios.Sealing(cmd, func(s *scenarios.Session, args []string) error {
+		start, err := time.Parse("2006-01", args[1])
+		if err != nil {
+			return input.Usage(fmt.Errorf("%q is not a month such as 2030-01", args[1]))
+		}
+		v, err := Bill(s.Cmd.Context(), s.Ledger, s.Sealer, args[0], start, start.AddDate(0, 1, 0))
+		if err != nil {
+			return err
+		}
+		return s.Print(v, "Fees %d and traffic %d make %d cents: %d for the seller and %d for the portal.\nDisputed days: %q\nUnreported days: %q",
+			v.Fees, v.Traffic, v.Total, v.Seller, v.Portal, v.Disputed, v.Unreported)
+	}))
 }

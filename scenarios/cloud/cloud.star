@@ -1,10 +1,10 @@
 """Lets a customer buy any member's cloud or network product at one portal, and gives portal and seller the same bill.
 
-Money is in cents and times are Unix seconds. A day is named by the time at which it starts, in UTC. The peak hours are
-08:00 to 20:00 UTC.
+Prices and configurations are sealed values. The contract agrees on the usage, and each side prices it. Times are Unix
+seconds. A day is named by the time at which it starts, in UTC. The peak hours are 08:00 to 20:00 UTC.
 """
 
-load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "contains", "day_of", "div_round", "require_role", "role", "shares")
+load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "contains", "day_of", "require_role", "require_sealed", "role", "signers_with")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -17,6 +17,10 @@ WRONG_METER = 8
 ALREADY_REPORTED = 9
 BAD_DAY = 10
 ALREADY_BILLED = 11
+TOO_EARLY = 12
+
+NOTICE = 30 * DAY
+ANSWER_TIME = 7 * DAY  # after which one meter's report counts without the other's
 
 # Two meters agree if they differ by at most this many basis points of the seller's count.
 TOLERANCE = 100
@@ -25,7 +29,7 @@ def check_id(id):
     require(id and len(id) <= 64 and "/" not in id, BAD_ARGUMENT, "an id has 1 to 64 bytes and no slash")
 
 def check_amounts(amounts):
-    require(min(amounts) >= 0 and max(amounts) < 1 << 62, BAD_ARGUMENT, "an amount is negative or too large")
+    require(min(amounts) >= 0 and max(amounts) < 1 << 53, BAD_ARGUMENT, "an amount is negative or too large")
 
 def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
@@ -33,31 +37,39 @@ def find(kind, id):
 def today():
     return now() - now() % DAY
 
-def product(id, fee, peak, off_peak):
-    """Lists a product, or changes its prices for later orders. A seller signs.
-
-    fee is per unit and day. peak and off_peak are per million bytes.
-    """
+def product(id):
+    """Lists a product. A seller signs."""
     seller = acting_for("seller")
     check_id(id)
-    check_amounts([fee, peak, off_peak])
-    listed = state.get("product/" + id)
-    require(not listed or listed["seller"] == seller, ID_TAKEN, "another seller has a product with this id")
-    state.put("product/" + id, {"id": id, "seller": seller, "prices": {"fee": fee, "peak": peak, "off_peak": off_peak}})
+    require(not state.get("product/" + id), ID_TAKEN, "the id is in use")
+    state.put("product/" + id, {"id": id, "seller": seller})
 
-command(product, id = str, fee = int, peak = int, off_peak = int)
+command(product, id = str)
 
-def authorise(portal, start, end, commission):
-    """Lets a portal order the signing seller's products from start until end, for a commission in basis points.
+def authorise(product, portal, start, end, prices, arbiter):
+    """Offers a portal to order a product from start until end. The seller signs.
 
-    It replaces the portal's earlier authorisation. Existing orders keep their terms.
+    prices is sealed to the portal in the context cloud/prices/PRODUCT. The organisation arbiter resolves disputed days.
+    The offer replaces the portal's earlier one, and an empty term withdraws it. Existing orders keep their terms.
     """
-    seller = acting_for("seller")
-    require(pki.organisation(portal), UNKNOWN, "the portal is not a registered organisation")
-    require(start <= end and contains([0, 10001], commission), BAD_ARGUMENT, "the term or the commission is not valid")
-    state.put("authorisation/%s/%s" % (seller, portal), {"seller": seller, "portal": portal, "term": [start, end], "commission": commission})
+    seller = find("product", product)["seller"]
+    require_role("seller", by = seller, code = NOT_THE_SELLER)
+    require(start <= end, BAD_ARGUMENT, "the term is not valid")
+    require(pki.organisation(arbiter) and arbiter not in [seller, portal], BAD_ARGUMENT, "the arbiter must be a third organisation")
+    require_sealed(prices, seller, "cloud/prices/" + product, [seller, portal])
+    terms = {"product": product, "portal": portal, "term": [start, end], "prices": prices, "arbiter": arbiter, "agreed": False}
+    state.put("authorisation/%s/%s" % (product, portal), terms)
 
-command(authorise, portal = str, start = int, end = int, commission = int)
+command(authorise, product = str, portal = str, start = int, end = int, prices = bytes, arbiter = str)
+
+def agree(product, prices, arbiter):
+    """Accepts a seller's offer. The portal signs, after it has opened the prices."""
+    key = "%s/%s" % (product, acting_for("portal"))
+    terms = find("authorisation", key)
+    require([terms["prices"], terms["arbiter"]] == [prices, arbiter], BAD_ARGUMENT, "the offer has other prices or another arbiter")
+    state.put("authorisation/" + key, dict(terms, agreed = True))
+
+command(agree, product = str, prices = bytes, arbiter = str)
 
 def meter_id(key, organisation):
     """Returns the lasting id of the device with this key, which the organisation must have appointed as a meter."""
@@ -74,29 +86,31 @@ def save(record, event):
     state.put("order/" + record["id"], record)
     emit(event, order = record["id"])
 
-def order(id, product, quantity, meter, sealed):
-    """Orders a product at its current prices. An authorised portal signs.
+def order(id, product, quantity, meter, sealed, start = 0):
+    """Orders a product at the agreed prices. An authorised portal signs.
 
-    meter is the key id of the portal's meter. sealed is a commitment to the customer and the configuration.
+    meter is the key id of the portal's meter. The configuration is sealed to the seller in the context cloud/order/ID.
+    start is when the customer wants the service, and must not be in the future.
     """
     portal = acting_for("portal")
     check_id(id)
     require(not state.get("order/" + id), ID_TAKEN, "the id is in use")
     listed = find("product", product)
-    terms = state.get("authorisation/%s/%s" % (listed["seller"], portal))
-    require(terms and contains(terms["term"], now()), UNAUTHORISED_PORTAL, "the seller has not authorised this portal")
+    terms = state.get("authorisation/%s/%s" % (product, portal))
+    require(terms and terms["agreed"] and contains(terms["term"], now()), UNAUTHORISED_PORTAL, "the seller and this portal have not agreed on prices")
+    require(start <= now(), TOO_EARLY, "an order cannot start in the future, because billing starts when the seller confirms")
     require(contains([1, 1 << 32], quantity), BAD_ARGUMENT, "the quantity is out of range")
-    require(len(sealed) == 32, BAD_ARGUMENT, "a commitment has 32 bytes")
+    require_sealed(sealed, portal, "cloud/order/" + id, [listed["seller"]])
     save({
         "id": id, "product": product, "seller": listed["seller"], "portal": portal, "state": "acknowledged", "ordered": now(),
-        "prices": listed["prices"], "commission": terms["commission"], "quantity": quantity, "sealed": sealed,
+        "prices": terms["prices"], "arbiter": terms["arbiter"], "quantity": quantity, "sealed": sealed,
         "meters": {"portal": meter_id(meter, portal)},
         "quantities": [],  # pairs of a day and the quantity from that day on
         "version": 0,
     }, "acknowledged")
     return {"state": "acknowledged", "ordered": now()}
 
-command(order, id = str, product = str, quantity = int, meter = bytes, sealed = bytes)
+command(order, id = str, product = str, quantity = int, meter = bytes, sealed = bytes, start = int)
 
 def undecided(order):
     record = find("order", order)
@@ -123,6 +137,37 @@ def reject(order):
 
 command(reject, order = str)
 
+def own_side(record):
+    """Returns "portal" or "seller", whichever has signed."""
+    sides = [side for side in ["portal", "seller"] if signers_with(side, by = record[side])]
+    return require(sides, MISSING_ROLE, "neither the order's portal nor its seller has signed")[0]
+
+def end(order):
+    """Ends a service after 30 more days, or cancels an order that the seller has left for 24 hours. Either side signs."""
+    record = find("order", order)
+    own_side(record)
+    if record["state"] == "acknowledged":
+        require(record["ordered"] + DAY <= now(), TOO_EARLY, "the seller has 24 hours to confirm the order")
+        record["state"] = "cancelled"
+        return save(record, "cancelled")
+    require(quantity_on(record, today()) and "ends" not in record, WRONG_STATE, "the order is not in service, or ends already")
+    record["ends"] = today() + DAY + NOTICE
+    save(record, "notice")
+    return record["ends"]
+
+command(end, order = str)
+
+def replace_meter(order, meter):
+    """Names another meter for the signing side."""
+    record = find("order", order)
+    side = own_side(record)
+    id = meter_id(meter, record[side])
+    require(id not in record["meters"].values(), WRONG_METER, "the order has this meter already")
+    record["meters"][side] = id
+    save(record, "meter_replaced")
+
+command(replace_meter, order = str, meter = bytes)
+
 def signed_by_both(order):
     record = find("order", order)
     require_role("portal", by = record["portal"])
@@ -134,7 +179,7 @@ def quantity_on(record, day):
     for since, changed in record["quantities"]:
         if since <= day:
             quantity = changed
-    return quantity
+    return quantity if day < record.get("ends", day + 1) else 0
 
 def change(order, quantity):
     """Changes the quantity from tomorrow. A quantity of 0 ends the service. The portal and the seller sign."""
@@ -152,6 +197,13 @@ def usage_key(record, day):
     require(quantity_on(record, day), BAD_DAY, "the order was not in service on that day")
     return "usage/%s/%d" % (record["id"], day)
 
+def day_usage(key):
+    """Returns a day's reports. A report that the other side has not answered in time is billed."""
+    usage = state.get(key, {})
+    if "billed" not in usage and usage.get("due", now() + 1) <= now():
+        usage["billed"] = usage.get("seller") or usage["portal"]
+    return usage
+
 def meter_side(record):
     for side, id in record["meters"].items():
         for s in signers():
@@ -162,17 +214,20 @@ def meter_side(record):
 def meter(order, day, peak, off_peak):
     """Reports the bytes of a day that is over. Each side's meter signs, once per day.
 
-    If both the peak and the off-peak counts agree, the lower ones are billed. Otherwise the day is disputed.
+    If both the peak and the off-peak counts agree, the lower ones are billed. Otherwise the day is disputed. If
+    the other meter does not report within 7 days, this report is billed.
     """
     record = find("order", order)
     side = meter_side(record)
     check_amounts([peak, off_peak])
     key = usage_key(record, day)
-    usage = state.get(key, {})
+    usage = day_usage(key)
     require(side not in usage, ALREADY_REPORTED, "this meter has already reported the day")
-    require("billed" not in usage, ALREADY_BILLED, "the parties have already resolved the day")
+    require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
     usage[side] = [peak, off_peak]
-    if len(usage) == 2:
+    if not usage.pop("due", None):
+        usage["due"] = now() + ANSWER_TIME
+    else:
         counts = zip(usage["seller"], usage["portal"])
         if all([abs(seller - portal) * 10000 <= TOLERANCE * seller for seller, portal in counts]):
             usage["billed"] = [min(pair) for pair in counts]
@@ -183,10 +238,16 @@ def meter(order, day, peak, off_peak):
 command(meter, order = str, day = int, peak = int, off_peak = int)
 
 def resolve(order, day, peak, off_peak):
-    """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign."""
-    key = usage_key(signed_by_both(order), day)
+    """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign.
+
+    For a disputed day, a key to which the order's arbiter has given the role "arbiter" can sign in their place.
+    """
+    record = find("order", order)
+    key = usage_key(record, day)
+    usage = day_usage(key)
+    if not ("seller" in usage and "portal" in usage and signers_with("arbiter", by = record["arbiter"])):
+        signed_by_both(order)
     check_amounts([peak, off_peak])
-    usage = state.get(key, {})
     require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
     usage["billed"] = [peak, off_peak]
     state.put(key, usage)
@@ -194,32 +255,28 @@ def resolve(order, day, peak, off_peak):
 
 command(resolve, order = str, day = int, peak = int, off_peak = int)
 
-def invoice(order, start, end):
-    """Returns the running invoice for the days from start until end, up to and including today.
+def usage(order, start, end):
+    """Returns the usage to be billed for the days from start until end, up to and including today.
 
     It leaves out the traffic of the days that it lists as disputed or unreported.
     """
     record = find("order", order)
     require(start % DAY == 0 and end % DAY == 0 and start < end, BAD_DAY, "the period does not consist of whole days")
-    prices = record["prices"]
-    fees, peak, off_peak, disputed, unreported = 0, 0, 0, [], []
+    unit_days, peak, off_peak, disputed, unreported = 0, 0, 0, [], []
     for day in range(max(start, record["ordered"] // DAY * DAY), min(end, today() + DAY), DAY):
         quantity = quantity_on(record, day)
-        fees += quantity * prices["fee"]
-        usage = state.get("usage/%s/%d" % (order, day), {})
-        if "billed" in usage:
-            peak += usage["billed"][0]
-            off_peak += usage["billed"][1]
-        elif len(usage) == 2:
+        unit_days += quantity
+        reports = day_usage("usage/%s/%d" % (order, day))
+        if "billed" in reports:
+            peak += reports["billed"][0]
+            off_peak += reports["billed"][1]
+        elif "seller" in reports and "portal" in reports:
             disputed.append(day_of(day))
         elif quantity:
             unreported.append(day_of(day))
-    traffic = div_round(peak * prices["peak"] + off_peak * prices["off_peak"], 1000000)
-    seller, portal = shares(fees + traffic, [record["commission"]])
-    return {"peak_bytes": peak, "off_peak_bytes": off_peak, "traffic": traffic, "fees": fees, "total": fees + traffic,
-            "seller": seller, "portal": portal, "disputed": disputed, "unreported": unreported}
+    return {"unit_days": unit_days, "peak_bytes": peak, "off_peak_bytes": off_peak, "disputed": disputed, "unreported": unreported}
 
-query(invoice, order = str, start = int, end = int)
+query(usage, order = str, start = int, end = int)
 
 def status(order):
     """Returns an order."""
@@ -244,21 +301,36 @@ def ordered(t):
     """Places the order "1", and returns the seller, the portal and their meters."""
     seller, portal = t.service_key("a", "seller"), t.service_key("b", "portal")
     seller_meter, portal_meter = t.device("a", "meter"), t.device("b", "meter")
-    t.call("product", seller, id = "line", fee = 500, peak = 3, off_peak = 1)
-    t.call("authorise", seller, portal = "b", start = t.now(), end = t.now() + DAY, commission = 500)
-    t.call("order", portal, basket("1", portal_meter))
+    t.call("product", seller, id = "line")
+    t.call("agree", portal, offer(t, seller, "first"))
+    t.call("order", portal, basket(t, "1", portal_meter))
     return seller, portal, seller_meter, portal_meter
 
-def basket(id, meter):
-    return {"id": id, "product": "line", "quantity": 1, "meter": meter.key, "sealed": sha256(id)}
+def deliver(t, sender, context, text):
+    value = {"context": context, "recipients": [{"organisation": "a"}, {"organisation": "b"}], "delivered": 1}
+    t.put("value/%s/%s" % (sender, sha256(text).hex()), value, contract = "sealed-values")
+    return sha256(text)
+
+def offer(t, seller, text):
+    terms = {"product": "line", "prices": deliver(t, "a", "cloud/prices/line", text), "arbiter": t.organisation("court")}
+    t.call("authorise", seller, terms, portal = "b", start = t.now(), end = t.now() + DAY)
+    return terms
+
+def basket(t, id, meter):
+    return {"id": id, "product": "line", "quantity": 1, "meter": meter.key, "sealed": deliver(t, "b", "cloud/order/" + id, id)}
 
 def test_only_an_authorised_portal_orders(t):
-    _, portal, seller_meter, portal_meter = ordered(t)
-    t.refused(UNAUTHORISED_PORTAL, "order", t.service_key("c", "portal"), basket("2", t.device("c", "meter")))
-    t.refused(WRONG_METER, "order", portal, basket("2", seller_meter))
-    t.refused(ID_TAKEN, "product", t.service_key("b", "seller"), id = "line", fee = 0, peak = 0, off_peak = 0)
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    t.refused(UNAUTHORISED_PORTAL, "order", t.service_key("c", "portal"), basket(t, "2", t.device("c", "meter")))
+    t.refused(WRONG_METER, "order", portal, basket(t, "2", seller_meter))
+    t.refused(ID_TAKEN, "product", t.service_key("b", "seller"), id = "line")
+    terms = offer(t, seller, "dearer")
+    t.refused(UNAUTHORISED_PORTAL, "order", portal, basket(t, "2", portal_meter))
+    t.refused(BAD_ARGUMENT, "agree", portal, dict(terms, prices = sha256("first")))
+    t.call("agree", portal, terms)
+    t.equal(t.get("order/1")["prices"], sha256("first"))
     t.advance(DAY)
-    t.refused(UNAUTHORISED_PORTAL, "order", portal, basket("2", portal_meter))
+    t.refused(UNAUTHORISED_PORTAL, "order", portal, basket(t, "2", portal_meter))
 
 def test_the_seller_confirms_within_a_day(t):
     seller, portal, seller_meter, portal_meter = ordered(t)
@@ -283,10 +355,9 @@ def test_each_named_meter_reports_once(t):
     t.dismiss(portal_meter, "meter")
     t.refused(WRONG_METER, "meter", portal_meter, report)
 
-def test_the_invoice(t):
+def test_the_usage(t):
     seller, portal, seller_meter, portal_meter = ordered(t)
     start = t.now()
-    t.call("product", seller, id = "line", fee = 9, peak = 9, off_peak = 9)
     t.call("confirm", seller, order = "1", meter = seller_meter.key)
     t.advance(2 * DAY)
     t.refused(NOT_THE_SELLER, "change", portal, order = "1", quantity = 0)
@@ -296,20 +367,19 @@ def test_the_invoice(t):
         t.call("meter", seller_meter, order = "1", day = day, peak = 100000000, off_peak = 100000000)
         t.call("meter", portal_meter, order = "1", day = day, peak = peak, off_peak = off_peak)
     period = {"order": "1", "start": 0, "end": start + 30 * DAY}
-    t.equal(t.query("invoice", period), {"peak_bytes": 99000000, "off_peak_bytes": 100000000, "traffic": 397, "fees": 1500, "total": 1897,
-                                         "seller": 1803, "portal": 94, "disputed": ["2030-01-02"], "unreported": ["2030-01-03"]})
+    t.equal(t.query("usage", period), {"peak_bytes": 99000000, "off_peak_bytes": 100000000, "unit_days": 3, "disputed": ["2030-01-02"], "unreported": ["2030-01-03"]})
     agreed = {"order": "1", "day": start + DAY, "peak": 1000000, "off_peak": 0}
     t.refused(MISSING_ROLE, "resolve", seller, agreed)
     t.refused(ALREADY_BILLED, "resolve", portal, seller, dict(agreed, day = start))
     t.call("resolve", portal, seller, agreed)
-    t.equal([t.query("invoice", period)[field] for field in ("traffic", "disputed")], [400, []])
+    t.equal([t.query("usage", period)[field] for field in ("peak_bytes", "disputed")], [100000000, []])
 
 def test_a_rival_cannot_claim_a_product_or_an_order(t):
     _, portal, _, portal_meter = ordered(t)
     seller = t.appoint(t.service_key("a"), t.organisation("rival"), "seller")
-    t.refused(MISSING_ROLE, "product", seller, id = "disk", fee = 1, peak = 1, off_peak = 1)
+    t.refused(MISSING_ROLE, "product", seller, id = "disk")
     t.appoint(seller, "a", "seller")
-    t.call("product", seller, id = "disk", fee = 1, peak = 1, off_peak = 1)
+    t.call("product", seller, id = "disk")
     t.equal(t.get("product/disk")["seller"], "a")
-    t.call("order", t.appoint(t.service_key("b"), "rival", "portal"), portal, basket("2", portal_meter))
+    t.call("order", t.appoint(t.service_key("b"), "rival", "portal"), portal, basket(t, "2", portal_meter))
     t.equal(t.get("order/2")["portal"], "b")

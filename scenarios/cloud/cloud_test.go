@@ -2,6 +2,7 @@ package cloud
 
 import (
 	"bytes"
+	"cmp"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -23,7 +24,7 @@ func TestWorkedExample(t *testing.T) {
 		days, err := ReadTraffic(bytes.NewReader(scenariotest.Example(t, "traffic.csv")))
 		s.Check(err)
 		// Each of the 13 undisputed days has 50 million bytes at 3 cents and 20 million at 1 cent.
-		example(s, scenariotest.Example(t, "order.json"), days, invoice{PeakBytes: 650_000_000, OffPeakBytes: 260_000_000,
+		example(s, scenariotest.Example(t, "order.json"), days, Invoice{PeakBytes: 650_000_000, OffPeakBytes: 260_000_000,
 			Traffic: 2210, Fees: 10_500, Total: 12_710, Portal: 635, Seller: 12_075})
 	})
 }
@@ -46,7 +47,7 @@ func TestPublishedSample(t *testing.T) {
 		s.Check(err)
 		days, err = Select(days, "2014-04-10", "2014-04-23", 0)
 		s.Check(err)
-		want := invoice{PeakBytes: 813_385_796, OffPeakBytes: 827_396_512, Traffic: 3268, Fees: 10_500, Total: 13_768, Portal: 688, Seller: 13_080}
+		want := Invoice{PeakBytes: 813_385_796, OffPeakBytes: 827_396_512, Traffic: 3268, Fees: 10_500, Total: 13_768, Portal: 688, Seller: 13_080}
 		for _, answer := range example(s, scenariotest.Sample(t, "cloud", "order.json"), days, want) {
 			validate("ProductOrder", answer)
 		}
@@ -71,6 +72,10 @@ func TestPortal(t *testing.T) {
 			{`"productOrderItem": [`, `"productOrderItem": [{}, `, "exactly one"},
 			{`"productSpecification"`, `"productOffering"`, "productSpecification.id"},
 			{`"cloud-line"`, `"other"`, "no such product"},
+			{`"id": "1",`, `"id": "1", "itemPrice": [],`, "itemPrice is not supported"},
+			{`"@type": "Product",`, `"@type": "Product", "productTerm": [],`, "product.productTerm"},
+			{`"relatedParty"`, `"billingAccount": {}, "relatedParty"`, "billingAccount"},
+			{`"relatedParty"`, `"requestedStartDate": "2999-01-01T00:00:00Z", "relatedParty"`, "cannot start in the future"},
 			{`"role":`, `"role"`, "line 4"},
 		} {
 			answer := h.request("POST", "/productOrder", []byte(strings.Replace(generatedOrder, test.old, test.new, 1)), http.StatusBadRequest)
@@ -90,11 +95,10 @@ func TestPortal(t *testing.T) {
 		h.request("GET", "/productOrder/AAAA", nil, http.StatusNotFound)
 		h.request("GET", "/productOrder/..%2F"+filepath.Base(h.dir)+"%2F"+id, nil, http.StatusNotFound)
 
-		file := filepath.Join(h.dir, id+".json")
-		stored, err := os.ReadFile(file)
-		s.Check(err)
-		s.Check(os.WriteFile(file, bytes.Replace(stored, []byte("Bakery"), []byte("Bank"), 1), 0o600))
-		h.request("GET", href, nil, http.StatusInternalServerError)
+		var order struct{ Sealed scenarios.Hex }
+		s.Query(Contract, "status", scenarios.Args{"order": id}, &order)
+		s.Equal("what the seller gets", string(s.Open(seller, portalOwner, order.Sealed)),
+			`{"productCharacteristic":null,"productSpecification":{"@type":"ProductSpecificationRef","id":"cloud-line"}}`)
 
 		guarded := *h
 		defer guarded.startPortal("a-long-secret-token")()
@@ -115,15 +119,16 @@ func TestReportCanBeRepeated(t *testing.T) {
 }
 
 func TestReadTraffic(t *testing.T) {
-	got, err := ReadTraffic(strings.NewReader("\ufeffvalue,port,timestamp\n1.9,a,2030-01-02 07:59:59\n2e1,a,2030-01-02 08:00:00\n" +
-		"300,a,2030-01-02 20:00:00\n4000,a,2030-01-02T03:00:00+08:00\n"))
+	got, err := ReadTraffic(strings.NewReader("\ufeffvalue,timestamp\n1.9,2030-01-02 07:59:59\n2e1,2030-01-02 08:00:00\n" +
+		"300,2030-01-02 20:00:00\n4000,2030-01-02T03:00:00+08:00\n"))
 	day := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	if want := []Day{{day, 4000, 0}, {day.AddDate(0, 0, 1), 20, 301}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
 	for file, want := range map[string]string{
-		"":             "header",
-		"time,value\n": "line 1",
+		"":                       "header",
+		"time,value\n":           "line 1",
+		"timestamp,value,unit\n": "no others",
 		"timestamp,value\n2030-01-01 00:00:00,1\nnoon,1\n": "line 3: timestamp",
 		"timestamp,value\n2030-01-01 00:00:00,-1\n":        "line 2: value",
 		"timestamp,value\n2030-01-01 00:00:00,NaN\n":       "line 2: value",
@@ -153,5 +158,61 @@ func FuzzParseOrder(f *testing.F) {
 		if o, err := parseOrder(body); err == nil {
 			o.present("id", record{})
 		}
+	})
+}
+
+// TestWaysOut follows an order whose portal goes silent, and then lies.
+func TestWaysOut(t *testing.T) {
+	const wrongState, wrongMeter, badDay, alreadyBilled, tooEarly, missingRole = 7, 8, 10, 11, 12, 250
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		h, start := openShop(s, "cloud-line"), s.NextDay()
+		defer h.startPortal("")()
+		day := func(n int) time.Time { return start.AddDate(0, 0, n) }
+		s.SetTime(start)
+		place := func() string {
+			return text(h.request("POST", "/productOrder", []byte(generatedOrder), http.StatusCreated), "id")
+		}
+		id, ignored := place(), place()
+		call := func(command string, arguments scenarios.Args) scenarios.Call {
+			arguments["order"] = cmp.Or(arguments["order"], any(id))
+			return scenarios.Call{Contract: Contract, Command: command, Arguments: arguments}
+		}
+		traffic := func() int64 {
+			v, err := Bill(s.Ctx, s.Ledger(seller), s.Sealer(seller), id, start, day(99))
+			s.Check(err)
+			return v.Traffic
+		}
+		s.Submit(seller, call("confirm", scenarios.Args{"meter": s.KeyID(h.sellerMeter)}))
+		s.Refused(scenarios.Refusal(tooEarly), portalOwner, call("end", scenarios.Args{"order": ignored}))
+
+		s.SetTime(day(2))
+		s.Submit(portalOwner, call("end", scenarios.Args{"order": ignored}))
+		s.Equal("an ignored order", h.request("GET", "/productOrder/"+ignored, nil, http.StatusOK)["state"], "cancelled")
+		s.Submit(seller, meterCall(id, Day{day(0), 1e8, 0}, h.sellerMeter), meterCall(id, Day{day(1), 1e7, 0}, h.sellerMeter))
+		spare := s.Devices(portalOwner, 1)[0]
+		s.Appoint(portalOwner, Contract, "meter", "", spare)
+		s.Submit(portalOwner, call("replace_meter", scenarios.Args{"meter": s.KeyID(spare)}))
+		s.Refused(scenarios.Refusal(wrongMeter), portalOwner, meterCall(id, Day{day(1), 0, 0}, h.portalMeter))
+		s.Submit(portalOwner, meterCall(id, Day{day(1), 0, 0}, spare))
+		s.Appoint("regulator", Contract, "arbiter", "", s.ServiceKey("regulator"))
+		s.Refused(scenarios.Refusal(missingRole), "regulator", call("resolve", scenarios.Args{"day": day(0).Unix(), "peak": 0, "off_peak": 0}))
+
+		s.SetTime(day(9).Add(-time.Second))
+		s.Equal("traffic while the portal may answer", traffic(), int64(0))
+		s.SetTime(day(9))
+		s.Equal("traffic of the silent day", traffic(), int64(300))
+		s.Refused(scenarios.Refusal(alreadyBilled), portalOwner, meterCall(id, Day{day(0), 0, 0}, spare))
+		s.Submit("regulator", call("resolve", scenarios.Args{"day": day(1).Unix(), "peak": 10_000_000, "off_peak": 0}))
+		s.Equal("traffic with the arbiter's day", traffic(), int64(330))
+
+		s.Refused(scenarios.Refusal(missingRole), "regulator", call("end", scenarios.Args{}))
+		s.Submit(seller, call("end", scenarios.Args{}))
+		s.SetTime(day(20))
+		s.Refused(scenarios.Refusal(wrongState), portalOwner, call("end", scenarios.Args{}))
+		s.SetTime(day(60))
+		v, err := Bill(s.Ctx, s.Ledger(portalOwner), s.Sealer(portalOwner), id, start, day(99))
+		s.Check(err)
+		s.Equal("fees until the notice ran out", v.Fees, int64(40*500))
+		s.Refused(scenarios.Refusal(badDay), seller, meterCall(id, Day{day(40), 1, 1}, h.sellerMeter))
 	})
 }

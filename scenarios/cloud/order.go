@@ -2,21 +2,26 @@ package cloud
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 )
 
 type object = map[string]any
 
 // An order is a TMF622 ProductOrder as the customer posted it.
 type order struct {
-	document, item object
-	product        string
-	quantity       int64
+	document, item  object
+	product         string
+	quantity, start int64  // start is the requested one in Unix seconds, or 0
+	configuration   object // what the seller gets; it names no party
 }
 
 // parseOrder checks that a ProductOrder has exactly one item, which adds a product.
@@ -41,6 +46,10 @@ func parseOrder(body []byte) (*order, error) {
 	if n, ok := o.item["quantity"].(json.Number); ok {
 		o.quantity, _ = n.Int64()
 	}
+	if start, err := time.Parse(time.RFC3339, text(o.document, "requestedStartDate")); err == nil {
+		o.start = start.Unix()
+	}
+	o.configuration = object{"productSpecification": specification, "productCharacteristic": product["productCharacteristic"]}
 	nested, _ := o.item["productOrderItem"].([]any)
 	initial := text(o.document, "requestedInitialState")
 	for _, rule := range []struct {
@@ -54,6 +63,7 @@ func parseOrder(body []byte) (*order, error) {
 		{text(o.item, "action") == "add", `productOrderItem[0].action must be "add"`},
 		{o.quantity > 0 && o.quantity < 1<<32, "productOrderItem[0].quantity is out of range"},
 		{len(nested) == 0, "productOrderItem[0].productOrderItem: an item cannot contain others"},
+		{product["isBundle"] != true, "productOrderItem[0].product.isBundle: a product cannot contain others"},
 		{o.product != "" && len(o.product) <= 64, "productOrderItem[0].product.productSpecification.id needs 1 to 64 bytes"},
 		{text(product, "@type") != "", "productOrderItem[0].product.@type is missing"},
 		{text(specification, "@type") != "", "productOrderItem[0].product.productSpecification.@type is missing"},
@@ -62,7 +72,22 @@ func parseOrder(body []byte) (*order, error) {
 			return nil, errors.New(rule.message)
 		}
 	}
-	return o, nil
+	return o, cmp.Or(
+		onlyFields("", o.document, "category channel description externalId note notificationContact priority productOrderItem "+
+			"relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
+		onlyFields("productOrderItem[0].", o.item, "action id note product productOrderItem quantity"),
+		onlyFields("productOrderItem[0].product.", product, "description isBundle name productCharacteristic productSpecification"))
+}
+
+// onlyFields refuses any field but the listed ones and TMF's type annotations. Others, such as itemPrice or itemTerm,
+// could lead the customer to expect another bill.
+func onlyFields(path string, o object, allowed string) error {
+	for _, field := range slices.Sorted(maps.Keys(o)) {
+		if !slices.Contains(strings.Fields(allowed+" @type @baseType @schemaLocation"), field) {
+			return fmt.Errorf("%s%s is not supported", path, field)
+		}
+	}
+	return nil
 }
 
 // checkTypes checks the syntax of an order and the types of its common fields.
@@ -99,10 +124,11 @@ func text(o object, field string) string {
 
 // A record is the part of the contract's order that the portal reads.
 type record struct {
-	State     string        `json:"state"`
-	Ordered   int64         `json:"ordered"`
-	Completed int64         `json:"completed"`
-	Sealed    scenarios.Hex `json:"sealed"`
+	State     string             `json:"state"`
+	Ordered   int64              `json:"ordered"`
+	Completed int64              `json:"completed"`
+	Seller    string             `json:"seller"`
+	Prices    sealedvalue.Digest `json:"prices"`
 }
 
 // present returns the order with its id and the state that the ledger has for it.

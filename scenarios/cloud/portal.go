@@ -19,8 +19,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	"github.com/quorate-pki/quorate/scenarios"
 )
 
@@ -33,15 +34,9 @@ const (
 type Config struct {
 	Ledger scenarios.Ledger // its signers must include one with the role portal
 	Meter  []byte           // the key id of the portal's meter device
-	Dir    string           // keeps each order as ID.json, and is created if it is missing
+	Dir    string           // keeps each order as ID.json, with its personal data, and is created if it is missing
 	Token  string           // if not empty, clients must send it as a bearer token
 	Log    *slog.Logger
-}
-
-// A sealedOrder is an order's file. With it, the seller can open the commitment on the ledger.
-type sealedOrder struct {
-	Salt scenarios.Hex `json:"salt"`
-	Body string        `json:"body"`
 }
 
 type portal struct{ Config }
@@ -111,19 +106,38 @@ func readOrder(r *http.Request) ([]byte, *order, error) {
 	return body, o, err
 }
 
-// create stores an order before it submits it, so that no commitment on the ledger lacks its body.
+// seal delivers an order's configuration to the product's seller, and returns the commitment.
+func (p portal) seal(ctx context.Context, id string, o *order) ([]byte, error) {
+	var product record
+	if err := p.Ledger.Get(ctx, Contract, "product/"+o.product, &product); errors.Is(err, ledger.ErrNotFound) {
+		return nil, &apiError{http.StatusBadRequest, "invalid-order", "there is no such product"}
+	} else if err != nil {
+		return nil, err
+	}
+	content, err := json.Marshal(o.configuration)
+	if err != nil {
+		return nil, err
+	}
+	ref, err := (&sealedvalue.Client{Ledger: p.Ledger.SealedValues()}).Seal(ctx, "cloud/order/"+id, content, product.Seller)
+	return ref.Commitment[:], err
+}
+
+// create stores an order before it submits it, so that no order on the ledger lacks its customer.
 func (p portal) create(ctx context.Context, r *http.Request) (object, error) {
 	body, o, err := readOrder(r)
 	if err != nil {
 		return nil, &apiError{http.StatusBadRequest, "invalid-order", err.Error()}
 	}
 	id := rand.Text()
-	commitment, salt := client.Commit(body)
-	if err := scenarios.WritePrivate(p.file(id), sealedOrder{salt, string(body)}); err != nil {
+	commitment, err := p.seal(ctx, id, o)
+	if err != nil {
+		return nil, err
+	}
+	if err := durable.Create(p.file(id), body, 0o600); err != nil {
 		return nil, err
 	}
 	results, err := p.Ledger.Submit(ctx, scenarios.Call{Contract: Contract, Command: "order", Business: id,
-		Arguments: scenarios.Args{"id": id, "product": o.product, "quantity": o.quantity, "meter": p.Meter, "sealed": commitment}})
+		Arguments: scenarios.Args{"id": id, "product": o.product, "quantity": o.quantity, "meter": p.Meter, "sealed": commitment, "start": o.start}})
 	if err != nil {
 		p.Log.Error("submitting an order", "order", id, "error", err)
 		return nil, &apiError{http.StatusServiceUnavailable, "outcome-unknown", "the ledger did not answer; get /productOrder/" + id + " before you order again"}
@@ -144,28 +158,17 @@ func (p portal) retrieve(ctx context.Context, r *http.Request) (object, error) {
 	if len(id) > 64 || strings.Trim(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") != "" {
 		return nil, notFound
 	}
-	data, err := os.ReadFile(p.file(id))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, notFound
-	}
-	var stored sealedOrder
-	if err == nil {
-		err = json.Unmarshal(data, &stored)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("order %s: %w", id, err)
-	}
 	var current record
-	if err := p.Ledger.Query(ctx, Contract, "status", scenarios.Args{"order": id}, &current); err != nil {
-		if code, _ := reason.CodeOf(err); code == scenarios.Refusal(unknown) {
-			return nil, notFound
-		}
-		return nil, err
+	body, err := os.ReadFile(p.file(id))
+	if err == nil {
+		err = p.Ledger.Get(ctx, Contract, "order/"+id, &current)
 	}
-	if err := client.CheckCommitment(current.Sealed, stored.Salt, []byte(stored.Body)); err != nil {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ledger.ErrNotFound) {
+		return nil, notFound
+	} else if err != nil {
 		return nil, fmt.Errorf("order %s: %w", id, err)
 	}
-	o, err := parseOrder([]byte(stored.Body))
+	o, err := parseOrder(body)
 	if err != nil {
 		return nil, fmt.Errorf("order %s: %w", id, err)
 	}

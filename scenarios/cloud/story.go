@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -23,14 +24,6 @@ const generatedOrder = `{"@type": "ProductOrder",
  "relatedParty": [{"@type": "RelatedPartyRefOrPartyRoleRef", "role": "Customer",
   "partyOrPartyRole": {"@type": "PartyRef", "id": "17", "name": "Lindqvist Bakery"}}]}`
 
-// invoice is the result of the query of that name.
-type invoice struct {
-	PeakBytes                            int64 `json:"peak_bytes"`
-	OffPeakBytes                         int64 `json:"off_peak_bytes"`
-	Traffic, Fees, Total, Portal, Seller int64
-	Disputed                             []string
-}
-
 // A shop is a seller and a portal, each with a meter.
 type shop struct {
 	*scenarios.Stage
@@ -47,8 +40,13 @@ func openShop(s *scenarios.Stage, product string) *shop {
 	s.Appoint(seller, Contract, "meter", "", h.sellerMeter)
 	s.Appoint(portalOwner, Contract, "portal", "", s.ServiceKey(portalOwner))
 	s.Appoint(portalOwner, Contract, "meter", "", h.portalMeter)
-	s.Call(seller, Contract, "product", scenarios.Args{"id": product, "fee": 500, "peak": 3, "off_peak": 1})
-	s.Call(seller, Contract, "authorise", scenarios.Args{"portal": portalOwner, "start": 0, "end": s.NextDay().AddDate(1, 0, 0).Unix(), "commission": 500})
+	s.Call(seller, Contract, "product", scenarios.Args{"id": product})
+	terms := scenarios.Args{"product": product, "arbiter": "regulator",
+		"prices": s.Seal(seller, "cloud/prices/"+product, []byte(`{"fee": 500, "peak": 3, "off_peak": 1, "commission": 500}`), portalOwner)}
+	offer := scenarios.Args{"portal": portalOwner, "start": 0, "end": s.NextDay().AddDate(1, 0, 0).Unix()}
+	maps.Copy(offer, terms)
+	s.Call(seller, Contract, "authorise", offer)
+	s.Call(portalOwner, Contract, "agree", terms)
 	return h
 }
 
@@ -79,17 +77,17 @@ func story(s *scenarios.Stage) {
 	}
 	days, err := ReadTraffic(samples)
 	s.Check(err)
-	example(s, []byte(generatedOrder), days, invoice{PeakBytes: 834_600_000, OffPeakBytes: 772_200_000,
+	example(s, []byte(generatedOrder), days, Invoice{PeakBytes: 834_600_000, OffPeakBytes: 772_200_000,
 		Traffic: 3276, Fees: 10_500, Total: 13_776, Portal: 688, Seller: 13_088})
 }
 
 // example orders a product, meters it for 14 days and checks the invoice. It returns the portal's answers.
-func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers []object) {
+func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers []object) {
 	o, err := parseOrder(body)
 	s.Check(err)
 	h := openShop(s, o.product)
 	defer h.startPortal("")()
-	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%.", seller, o.product, portalOwner)
+	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%. These prices are sealed.", seller, o.product, portalOwner)
 
 	start := s.NextDay()
 	s.SetTime(start.Add(time.Minute))
@@ -98,7 +96,7 @@ func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers
 	s.Call(seller, Contract, "confirm", scenarios.Args{"order": id, "meter": s.KeyID(h.sellerMeter)})
 	confirmed := h.request("GET", text(placed, "href"), nil, http.StatusOK)
 	s.Equal("states", []any{placed["state"], confirmed["state"]}, []any{"acknowledged", "completed"})
-	s.Narrate("Day 1: a customer posts a TMF622 order. The ledger gets only a commitment to the customer. The seller confirms.")
+	s.Narrate("Day 1: a customer posts a TMF622 order. The seller gets the sealed configuration, but not the customer's name, and confirms.")
 
 	s.SetTime(start.AddDate(0, 0, 6))
 	s.Call(portalOwner, Contract, "change", scenarios.Args{"order": id, "quantity": 2}, s.ServiceKey(seller))
@@ -115,9 +113,9 @@ func example(s *scenarios.Stage, body []byte, days []Day, want invoice) (answers
 	s.Check(err)
 	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, so that day is disputed and left out.")
 
-	var got invoice
-	s.Query(Contract, "invoice", scenarios.Args{"order": id, "start": start.Unix(), "end": start.AddDate(0, 0, 14).Unix()}, &got)
-	want.Disputed = []string{days[5].Start.Format(time.DateOnly)}
+	got, err := Bill(s.Ctx, s.Ledger(portalOwner), s.Sealer(portalOwner), id, start, start.AddDate(0, 0, 14))
+	s.Check(err)
+	want.UnitDays, want.Disputed, want.Unreported = 21, []string{days[5].Start.Format(time.DateOnly)}, []string{}
 	s.Equal("invoice", got, want)
 	s.Narrate("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.", got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)
 	s.Narrate("Of the total of %d, the portal gets %d and the seller %d.", got.Total, got.Portal, got.Seller)
@@ -138,7 +136,8 @@ func load(s *scenarios.Stage, n int) (reports []scenarios.Call) {
 		id := fmt.Sprint(i / 30)
 		if i%30 == 0 {
 			orders = append(orders, scenarios.Call{Contract: Contract, Command: "order",
-				Arguments: scenarios.Args{"id": id, "product": "line", "quantity": 1, "meter": s.KeyID(h.portalMeter), "sealed": make([]byte, 32)}})
+				Arguments: scenarios.Args{"id": id, "product": "line", "quantity": 1, "meter": s.KeyID(h.portalMeter),
+					"sealed": s.Seal(portalOwner, "cloud/order/"+id, nil, seller)}})
 			confirmations = append(confirmations, scenarios.Call{Contract: Contract, Command: "confirm",
 				Arguments: scenarios.Args{"order": id, "meter": s.KeyID(h.sellerMeter)}})
 		}

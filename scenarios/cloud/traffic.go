@@ -35,8 +35,8 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 	}
 	header[0] = strings.TrimPrefix(header[0], "\ufeff")
 	timeColumn, valueColumn := slices.Index(header, "timestamp"), slices.Index(header, "value")
-	if timeColumn < 0 || valueColumn < 0 {
-		return nil, errors.New("line 1: the columns timestamp and value are required")
+	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 { // Another column, such as a unit, could change the count.
+		return nil, errors.New("line 1: the file must have the columns timestamp and value, and no others")
 	}
 	days := map[time.Time]Day{}
 	for {

@@ -2,80 +2,199 @@ package roaming
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"math/big"
+	"reflect"
+	"regexp"
+	"strings"
 
-	"github.com/quorate-pki/quorate/ledger/contract"
-	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/scenarios"
 )
 
-// A Result is a month's prices, in cents. A positive Net is owed to the side whose report came first.
-type Result struct {
-	Lines    []Line `json:"lines"`
-	Inbound  int64  `json:"inbound"`
-	Outbound int64  `json:"outbound"`
-	Net      int64  `json:"net"`
+// A File is a calculation file of the GSMA's BWRP. Its discounts are a tariff, and its usage is a report. The currency
+// of a file or a discount, and the exchange rates, are extensions.
+type File struct {
+	Currency      string              `json:"currency,omitempty"`      // in which the parties settle
+	ExchangeRates map[string]*number  `json:"exchangeRates,omitempty"` // the value in it of one unit of another currency
+	Discounts     map[string]discount `json:"discounts,omitempty"`     // by the operator that is paid
+	Usage         map[string][]record `json:"usage,omitempty"`         // by direction
 }
 
-// A Line is the price of one service in one direction.
-type Line struct {
-	Direction string `json:"direction"` // "inbound" or "outbound"
-	Service   string `json:"service"`
-	Volume    string `json:"volume"` // an exact decimal number
-	Cents     int64  `json:"cents"`
+// The directions of usage. Inbound usage is by the partner's subscribers in the reporting operator's networks.
+const inbound, outbound = "inbound", "outbound"
+
+var opposite = map[string]string{inbound: outbound, outbound: inbound}
+
+type discount struct {
+	Currency  string `json:"currency,omitempty"`
+	Condition struct {
+		Kind       string `json:"kind"`
+		Commitment struct {
+			Value          *number `json:"value,omitempty"`
+			Currency       string  `json:"currency,omitempty"`
+			IncludingTaxes bool    `json:"includingTaxes,omitempty"`
+		} `json:"commitment,omitzero"`
+	} `json:"condition"`
+	ServiceGroups []struct {
+		HomeTadigs    []string `json:"homeTadigs"`
+		VisitorTadigs []string `json:"visitorTadigs"`
+		Services      []struct {
+			Service              string   `json:"service"`
+			IncludedInCommitment bool     `json:"includedInCommitment"`
+			UsagePricing         *pricing `json:"usagePricing,omitempty"`
+			AccessPricing        *pricing `json:"accessPricing,omitempty"`
+		} `json:"services"`
+	} `json:"serviceGroups"`
 }
 
-// A Difference is a service for which two reports disagree.
-type Difference struct {
-	Direction   string `json:"direction"` // as the first report sees it
-	Service     string `json:"service"`
-	Visited     string `json:"visited"` // the volume that the visited side reports
-	Home        string `json:"home"`
-	BasisPoints int64  `json:"bp"` // of the visited side's volume, or 10,000 if that is 0
+type pricing struct {
+	Unit       string `json:"unit,omitempty"`
+	RatingPlan struct {
+		Kind           string `json:"kind,omitempty"`
+		Rate           *rate  `json:"rate,omitempty"`
+		BalancedRate   *rate  `json:"balancedRate,omitempty"`
+		UnbalancedRate *rate  `json:"unbalancedRate,omitempty"`
+	} `json:"ratingPlan"`
 }
 
-// Rate prices the inbound usage in two BWRP calculation files by the discounts in a third. If theirs is nil, the
-// outbound usage in ours stands in for it. An error names the line or the field.
-func Rate(tariff, ours, theirs []byte) (r Result, err error) {
-	if theirs == nil {
-		theirs = []byte("null")
+type rate struct {
+	tier
+	Thresholds []tier `json:"thresholds,omitempty"`
+}
+
+type tier struct {
+	Start       *number `json:"start,omitempty"`
+	FixedPrice  *number `json:"fixedPrice,omitempty"`
+	LinearPrice *number `json:"linearPrice,omitempty"`
+}
+
+// A Traffic says what a record counts.
+type Traffic struct {
+	Month   json.Number `json:"yearMonth,omitempty"` // such as 203001
+	Home    string      `json:"homeTadig"`
+	Visitor string      `json:"visitorTadig"`
+	Service string      `json:"service"`
+}
+
+type record struct {
+	Traffic
+	Direction string  `json:"direction,omitempty"`
+	Units     string  `json:"units,omitempty"`
+	Currency  string  `json:"currency,omitempty"`
+	Usage     *number `json:"usage"`
+	Charges   *number `json:"charges,omitempty"`
+	Taxes     *number `json:"taxes,omitempty"`
+}
+
+// A number is exact and never changes. A nil *number is an absent field, and counts as 0.
+type number big.Rat
+
+var (
+	numberForm = regexp.MustCompile(`^\d{1,40}(\.\d{1,40})?([eE][+-]?\d\d?)?$`)
+	bitForm    = regexp.MustCompile(`^[KMGT]i?b$`) // Mb could mean megabits, so it is never converted.
+	monthForm  = regexp.MustCompile(`^(\d{4}(0[1-9]|1[0-2]))?$`)
+)
+
+// UnmarshalJSON accepts a decimal number from 0 up, with or without quotes.
+func (n *number) UnmarshalJSON(text []byte) error {
+	if text = bytes.Trim(text, `"`); !numberForm.Match(text) {
+		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.50q", text), Type: reflect.TypeFor[number]()}
 	}
-	err = evaluate(&r, "rate", tariff, ours, theirs)
-	return r, err
+	n.rat().SetString(string(text))
+	return nil
 }
 
-// Compare lists the services whose volumes in two BWRP calculation files differ by more than 1%.
-func Compare(ours, theirs []byte) (differences []Difference, err error) {
-	err = evaluate(&differences, "compare", ours, theirs)
-	return differences, err
+// MarshalText returns the exact decimal form, or six decimals if there is none.
+func (n *number) MarshalText() ([]byte, error) {
+	digits, exact := n.rat().FloatPrec()
+	if !exact {
+		digits = 6
+	}
+	return []byte(n.rat().FloatString(digits)), nil
 }
 
-// checkTariff and checkReport check the part of a BWRP calculation file that is about to be sealed.
-func checkTariff(file []byte) error { return evaluate(new(any), "read_tariff", file) }
+func (n *number) String() string { text, _ := n.MarshalText(); return string(text) }
 
-func checkReport(file []byte) error {
-	_, err := Compare(file, file)
-	return err
+func (n *number) rat() *big.Rat         { return (*big.Rat)(cmp.Or(n, new(number))) }
+func (n *number) cmp(m *number) int     { return n.rat().Cmp(m.rat()) }
+func (n *number) add(m *number) *number { return (*number)(new(big.Rat).Add(n.rat(), m.rat())) }
+func (n *number) sub(m *number) *number { return (*number)(new(big.Rat).Sub(n.rat(), m.rat())) }
+func (n *number) mul(m *number) *number { return (*number)(new(big.Rat).Mul(n.rat(), m.rat())) }
+
+func (n *number) min(m *number) *number {
+	if n.cmp(m) < 0 {
+		return n
+	}
+	return m
 }
 
-// evaluate runs one of the contract's local functions.
-func evaluate(result any, function string, files ...[]byte) error {
-	for _, file := range files {
-		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(file, new(json.RawMessage))); ok {
-			return reason.New(reason.BadArguments, "line %d: %v", 1+bytes.Count(file[:syntax.Offset], []byte("\n")), syntax)
+func ratio(a, b int64) *number { return (*number)(big.NewRat(a, b)) }
+
+func invalid(format string, args ...any) error {
+	return reason.New(reason.BadArguments, format, args...)
+}
+
+// Parse reads a file, and adds up the records that differ only in their numbers. It refuses unknown fields, because
+// they might change an amount or hold personal data.
+func Parse(data []byte) (*File, error) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(struct{}))); ok {
+		return nil, invalid("line %d: %v", 1+bytes.Count(data[:syntax.Offset], []byte("\n")), syntax)
+	}
+	f := new(File)
+	if err := input.StrictJSON(data, f); err != nil {
+		return nil, invalid("%v", err)
+	}
+	type group struct {
+		Traffic
+		units, currency string
+		charged         bool
+	}
+	for direction, records := range f.Usage {
+		sums, index := []record{}, map[group]int{}
+		for i, r := range records {
+			if opposite[direction] == "" || !strings.EqualFold(cmp.Or(r.Direction, direction), direction) {
+				return nil, invalid("usage.%s[%d] has the wrong direction", direction, i)
+			}
+			if r.Usage == nil || r.Service == "" || r.Home == "" || r.Visitor == "" || !monthForm.MatchString(string(r.Month)) {
+				return nil, invalid("usage.%s[%d] needs usage, service, homeTadig and visitorTadig, and any yearMonth must be like 203001", direction, i)
+			}
+			key := group{r.Traffic, r.Units, r.Currency, r.Charges != nil}
+			j, ok := index[key]
+			if !ok {
+				index[key], sums = len(sums), append(sums, r)
+				continue
+			}
+			sums[j].Usage, sums[j].Taxes = sums[j].Usage.add(r.Usage), sums[j].Taxes.add(r.Taxes)
+			if r.Charges != nil {
+				sums[j].Charges = sums[j].Charges.add(r.Charges)
+			}
+		}
+		f.Usage[direction] = sums
+	}
+	return f, nil
+}
+
+// Sizes of the units that can be converted, by their names in lower case.
+var (
+	dataUnits = map[string]int64{"b": 1, "byte": 1, "bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
+		"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}
+	timeUnits = map[string]int64{"s": 1, "sec": 1, "seconds": 1, "min": 60, "minutes": 60, "h": 3600, "hours": 3600}
+)
+
+// in returns a record's usage in a unit. A record without a unit is taken to have that one.
+func (r *record) in(unit string) (*number, error) {
+	if r.Units == "" || r.Units == unit {
+		return r.Usage, nil
+	}
+	from, to := strings.ToLower(r.Units), strings.ToLower(unit)
+	for _, sizes := range []map[string]int64{dataUnits, timeUnits, {from: 1}} {
+		if sizes[from] != 0 && sizes[to] != 0 && !bitForm.MatchString(r.Units) && !bitForm.MatchString(unit) {
+			return r.Usage.mul(ratio(sizes[from], sizes[to])), nil
 		}
 	}
-	text, err := starlark.Evaluate([]byte(source), function, files...)
-	if refusal, ok := errors.AsType[*contract.Refusal](err); ok {
-		return reason.New(scenarios.Refusal(refusal.Code), "%s", refusal.Message)
-	}
-	if err == nil {
-		err = json.Unmarshal(text, result)
-	}
-	if err != nil {
-		return reason.New(reason.BadArguments, "%v", err)
-	}
-	return nil
+	return nil, invalid("the usage of %q cannot be converted from %q to %q", r.Service, r.Units, unit)
 }

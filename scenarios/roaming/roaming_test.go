@@ -1,119 +1,162 @@
 package roaming
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
+	"fmt"
+	"math"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/scenariotest"
 )
 
-func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
-
-func TestWorkedExample(t *testing.T) {
-	file := scenariotest.Example(t, "calculation.json")
-	scenariotest.Play(t, func(s *scenarios.Stage) {
-		got, err := Rate(file, file, nil)
-		s.Check(err)
-		// The inbound calls cost 20 cents for each of the first 1,000 minutes, and 10 cents for each of the other 500.
-		s.Equal("the result", got, Result{Inbound: 25_600, Outbound: 12_000, Net: 13_600, Lines: []Line{
-			{"inbound", "MOCEU", "1500", 25_000}, {"inbound", "SMSMO", "300", 600}, {"outbound", "MOCEU", "800", 12_000}}})
-
-		partner := strings.NewReplacer(`"inbound"`, `"outbound"`, `"outbound"`, `"inbound"`, "1500", "1470").Replace(string(file))
-		differences, err := Compare(file, []byte(partner))
-		s.Check(err)
-		s.Equal("the differences", differences, []Difference{{"inbound", "MOCEU", "1500", "1470", 200}})
-	})
+func rateFile(data []byte) (Result, error) {
+	f, err := Parse(data)
+	if err != nil {
+		return Result{}, err
+	}
+	return Rate(f, f, nil, "", "")
 }
 
-func TestPublishedSample(t *testing.T) {
-	request := scenariotest.Sample(t, name, "request1.json")
-	scenariotest.Play(t, func(s *scenarios.Stage) {
-		var response struct {
-			IntermediateResults []struct {
-				Type, Service string
-				Usage         json.Number
-				DealValue     int64
-			}
-		}
-		s.Check(json.Unmarshal(scenariotest.Sample(t, name, "response1.json"), &response))
-		want := Result{Inbound: 15_350_000, Outbound: 12_400_000, Net: 2_950_000}
-		for _, r := range response.IntermediateResults {
-			want.Lines = append(want.Lines, Line{r.Type, r.Service, r.Usage.String(), 100 * r.DealValue})
-		}
-		got, err := Rate(request, request, nil)
-		s.Check(err)
-		s.Equal("the result", got, want)
-
-		partner := strings.NewReplacer(`"inbound"`, `"outbound"`, `"outbound"`, `"inbound"`, "6000", "5880").Replace(string(request))
-		differences, err := Compare(request, []byte(partner))
-		s.Check(err)
-		s.Equal("the differences", differences, []Difference{{"inbound", "MOC EU", "6000", "5880", 200}})
-		got, err = Rate(request, request, []byte(partner))
-		s.Check(err)
-		s.Equal("the result with the partner's report", got, want)
-	})
-	conditional := scenariotest.Sample(t, name, "request2.json")
-	if err := checkTariff(conditional); err == nil || !strings.Contains(err.Error(), "Unconditional") {
-		t.Errorf("a tariff with a commitment: %v", err)
+func TestWorkedExample(t *testing.T) {
+	got, err := rateFile(scenariotest.Example(t, "calculation.json"))
+	// The inbound calls cost 20 cents for each of the first 1,000 minutes, and 10 cents for each of the other 500.
+	want := Result{Inbound: 25_600, Outbound: 12_000, Net: 13_600, Lines: []Line{
+		{inbound, "MOCEU", "1500", "", 25_000}, {inbound, "SMSMO", "300", "", 600}, {outbound, "MOCEU", "800", "", 12_000}}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
 
-func TestAcceptRecomputes(t *testing.T) {
-	scenariotest.Play(t, func(s *scenarios.Stage) {
-		s.Deploy(name, source, nil)
-		m := Month{s.NextMonth().Format("2006-01"), Seal([]byte(storyTariff)), Seal(usage("AAAT1", "AAAT2", 1, 9)), Seal(usage("AAAT2", "AAAT1", 9, 1))}
-		one, two, _ := agree(s, m.Name, m.Tariff)
-		s.SetTime(s.NextMonth().AddDate(0, 1, 0))
-		r, honest, settle, err := one.Settle(m)
-		s.Check(err)
-		s.Equal("net and creditor", []any{r.Net, settle.Arguments["creditor"]}, []any{int64(-87), "op-two"})
-		forged := Seal(bytes.Replace(honest.Body, []byte("-87"), []byte("-1"), 1))
-		settle.Arguments["result"] = []byte(forged.Seal)
-		s.Submit("op-one", one.call("report", scenarios.Args{"month": m.Name, "seal": []byte(m.Ours.Seal)}),
-			two.call("report", scenarios.Args{"month": m.Name, "seal": []byte(m.Theirs.Seal)}), settle)
-		theirs := Month{m.Name, m.Tariff, m.Theirs, m.Ours}
-		if _, err := two.Accept(s.Ctx, s.Ledger("op-two"), theirs, forged); !errors.Is(err, ErrDisagree) {
-			t.Errorf("a forged result: %v", err)
+func TestPublishedSamples(t *testing.T) {
+	var response struct{ IntermediateResults []struct{ DealValue float64 } }
+	if err := json.Unmarshal(scenariotest.Sample(t, name, "response1.json"), &response); err != nil {
+		t.Fatal(err)
+	}
+	// The second sample has a commitment of 6,560, which its charges and taxes exceed by 5.
+	for _, file := range []string{"request1.json", "request2.json"} {
+		got, err := rateFile(scenariotest.Sample(t, name, file))
+		if err != nil || len(got.Lines) != len(response.IntermediateResults) || got.Net != 2_950_000 {
+			t.Fatalf("%s: got %+v, %v", file, got, err)
 		}
-		if _, err := two.Accept(s.Ctx, s.Ledger("op-two"), theirs, honest); err == nil {
-			t.Error("a result that is not the one on the ledger was accepted")
+		for _, r := range response.IntermediateResults {
+			if !slices.ContainsFunc(got.Lines, func(l Line) bool { return l.Cents == int64(math.Round(100*r.DealValue)) }) {
+				t.Errorf("%s: no line has the price %v", file, r.DealValue)
+			}
 		}
-	})
+	}
 }
 
-func TestOpen(t *testing.T) {
-	e := Seal([]byte("tariff"))
-	for _, body := range []string{"tariff", "altered"} {
-		data, _ := json.Marshal(Envelope{e.Seal, e.Salt, []byte(body)})
-		if _, err := Open(data); (err == nil) != (body == "tariff") {
-			t.Errorf("%s: %v", body, err)
+// deal prices data in A's network at 0.01 for each MB. The tests replace RECORDS.
+const deal = `{"discounts": {"A": {"condition": {"kind": "Unconditional"}, "serviceGroups": [{"homeTadigs": ["B"], "visitorTadigs": ["A"], "services": [
+ {"service": "GPRS", "includedInCommitment": true, "usagePricing": {"unit": "MB", "ratingPlan": {"rate": {"linearPrice": "0.01"}}}}]}]}},
+ "usage": {"outbound": [], "inbound": [RECORDS]}}`
+
+// records returns records of data in A's network. Each text has the fields that follow "usage".
+func records(fields ...string) string {
+	const start = `{"homeTadig": "B", "visitorTadig": "A", "service": "GPRS", "usage": `
+	return start + strings.Join(fields, "}, "+start) + "}"
+}
+
+func TestRate(t *testing.T) {
+	commit := func(kind, fields string) []string {
+		return []string{`"Unconditional"`, `"` + kind + `", "commitment": {` + fields + `}`}
+	}
+	tiers := `"rate": {"thresholds": [{"start": 100, "linearPrice": 0.5, "fixedPrice": 7}, {"linearPrice": 2}]}`
+	flat := `"rate": {"linearPrice": "0.01"}`
+	dollars := []string{`{"discounts": {"A": {`, `{"currency": "EUR", "exchangeRates": {"USD": 0.9}, "discounts": {"A": {"currency": "USD", `}
+	for _, test := range []struct {
+		records string
+		edits   []string
+		want    string // the net amount, or a part of the error
+	}{
+		{records(`1000000, "units": "MB"`, `1000, "units": "GB"`), nil, "=20000.00"},
+		{records(`1000, "units": "GiB"`), nil, "=10737.42"},
+		{records(`90, "units": "sec"`), []string{"MB", "min", "0.01", "1"}, "=1.50"},
+		{records(`1`), []string{"0.01", "1.005"}, "=1.01"},
+		{records(`1, "units": "min"`), nil, `from "min" to "MB"`},
+		{records(`1, "units": "Mb"`), nil, `from "Mb" to "MB"`},
+		{records(`1, "units": "MB"`, `1, "units": "GB"`), []string{`"unit": "MB", `, ""}, `units "MB" and "GB" are mixed`},
+
+		{records(`500, "currency": "EUR"`, `500, "currency": "EUR"`), nil, "=10.00 EUR"},
+		{records(`500, "currency": "EUR"`, `500, "currency": "USD"`), nil, `"EUR" and "USD" are mixed`},
+		{records(`1000, "currency": "USD"`), dollars, "=9.00 EUR"},
+		{records(`1000, "currency": "EUR"`), dollars, `"USD" and "EUR" are mixed`},
+		{records(`1000`), []string{dollars[0], strings.Replace(dollars[1], "USD", "GBP", 1)}, "no exchange rate"},
+		{records(`1, "currency": "USD"`), commit(dealRevenue, `"value": 1, "currency": "EUR"`), "are mixed"},
+
+		{records(`1000000, "currency": "EUR"`), commit(contractRevenue, `"value": "5000", "currency": "EUR", "includingTaxes": false`), "=10000.00 EUR"},
+		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`), commit(contractRevenue, `"value": 50`), "=12.00"},
+		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`), commit(contractRevenue, `"value": 50, "includingTaxes": true`), "=7.00"},
+		{records(`100, "charges": 30`, `100`), commit(contractRevenue, `"value": 50`), "only some"},
+		{records(`100, "charges": 99`), commit(dealRevenue, `"value": 50`), "=50.00"},
+		{records(`100`), append(commit(dealRevenue, `"value": 50`), "true", "false"), "=51.00"},
+		{"", commit(dealRevenue, `"value": 50`), "who owes"},
+		{records(`1`), commit("Unconditional", `"value": 50`), "the condition must be"},
+		{records(`1`), commit("Volume Commitment", `"value": 50`), "the condition must be"},
+
+		{records(`100`), []string{flat, tiers}, "=200.00"},
+		{records(`110`), []string{flat, tiers}, "=212.00"},
+		{records(`110`), []string{flat, `"kind": "` + backToFirst + `", ` + tiers}, "=62.00"},
+		{records(`1`), []string{flat, `"kind": "Stepped", ` + tiers}, "Stepped"},
+		{records(`1`), []string{`"0.01"`, `1, "thresholds": [{"linearPrice": 2}]`}, "either prices or thresholds"},
+		{records(`1`), []string{`"rate"`, `"balancedRate"`}, "unbalancedRate"},
+		{records(`1`), []string{`"unit"`, `"minimumCharge": 5, "unit"`}, "minimumCharge"},
+		{records(`1, "imsi": "001010123456789"`), nil, "imsi"},
+		{records(`1, "usage": 2`), nil, "twice"},
+		{records(`1, "direction": "outbound"`), nil, "direction"},
+		{records(`-7`), nil, "-7"},
+		{records(`1e99`), nil, "too large"},
+		{records(`1,`), nil, "line 3"},
+		{records(`1`), []string{`["B"]`, `["C"]`}, `"GPRS" from "B" in "A" has 0 prices`},
+	} {
+		file := strings.Replace(strings.NewReplacer(test.edits...).Replace(deal), "RECORDS", test.records, 1)
+		r, err := rateFile([]byte(file))
+		if err == nil && "="+r.net() != test.want || err != nil && !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s with %q: got %s, %v; want %s", test.records, test.edits, r.net(), err, test.want)
+		}
+	}
+}
+
+func TestCompare(t *testing.T) {
+	parse := func(direction, records string) *File {
+		f, err := Parse(fmt.Appendf(nil, `{"usage": {%q: [%s]}}`, direction, records))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return f
+	}
+	// Both sides have the same total, but not in each month and network.
+	ours := records(`200, "yearMonth": 203001`, `100, "yearMonth": "203002"`, `1, "units": "GB", "yearMonth": 203003`)
+	theirs := records(`100, "yearMonth": 203001`, `101, "yearMonth": 203002`, `1000, "units": "MB", "yearMonth": 203003`) + "," +
+		strings.Replace(records(`99, "yearMonth": 203001`), `"B"`, `"C"`, 1)
+	got, err := Compare(parse(outbound, theirs), parse(inbound, ours))
+	want := []Difference{{outbound, Traffic{"203001", "B", "A", "GPRS"}, "", "200", "100", 5000}, {outbound, Traffic{"203001", "C", "A", "GPRS"}, "", "0", "99", 10_000}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
+// BenchmarkRate rates 100,000 records, no two of which can be added up beforehand.
+func BenchmarkRate(b *testing.B) {
+	fields := make([]string, 100_000)
+	for i := range fields {
+		fields[i] = fmt.Sprintf(`1234.567, "units": "KB", "currency": "EUR", "charges": 1.23, "taxes": 0.1, "yearMonth": "%04d%02d"`, 1000+i/12, 1+i%12)
+	}
+	file := []byte(strings.Replace(deal, "RECORDS", records(fields...), 1))
+	for b.Loop() {
+		if r, err := rateFile(file); err != nil || r.Net != 123_457 {
+			b.Fatal(r.Net, err)
 		}
 	}
 }
 
 func FuzzRate(f *testing.F) {
-	file := slices.Concat([]byte(storyTariff[:len(storyTariff)-1]), []byte(","), usage("AAAT1", "AAAT2", 7, 8)[1:])
-	for _, c := range [][3]string{
-		{"0.11", "0.11,", "line 6"},
-		{"0.11", "0.1234567", "op-two.serviceGroups[0].services[0].usagePricing.ratingPlan.rate.linearPrice"},
-		{`"usage": 7`, `"usage": -7`, ".usage.inbound[0].usage"},
-		{`"MOCEU", "usage": 8`, `"SMS", "usage": 8`, `.usage.outbound[0]: "SMS" has 0 prices`},
-		{"Unconditional", "ContractRevenueCommitment", "op-one.condition.kind"},
-		{`"rate"`, `"balancedRate"`, "unbalancedRate"},
-	} {
-		bad := bytes.Replace(file, []byte(c[0]), []byte(c[1]), 1)
-		if _, err := Rate(bad, bad, nil); err == nil || !strings.Contains(err.Error(), c[2]) {
-			f.Errorf("%s: got %v, want %s", c[1], err, c[2])
-		}
-	}
-	f.Add(file)
+	f.Add([]byte(strings.Replace(deal, "RECORDS", records(`1, "units": "GB", "charges": 3`), 1)))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if r, err := Rate(data, data, nil); err == nil && (r.Inbound < 0 || r.Outbound < 0) {
+		if r, err := rateFile(data); err == nil && (r.Inbound < 0 || r.Outbound < 0) {
 			t.Errorf("a negative price: %+v", r)
 		}
 	})

@@ -3,11 +3,13 @@ package roaming
 import (
 	"bytes"
 	"crypto"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
@@ -28,65 +30,64 @@ func usage(own, other string, inbound, outbound int) []byte {
 	"outbound": [{"service": "MOCEU", "usage": %[4]d, "homeTadig": %[1]q, "visitorTadig": %[2]q}]}}`, own, other, inbound, outbound)
 }
 
-// agree has two signatories of each side, who sign with devices, agree on a tariff. It returns the two sides with one
-// signatory each, and op-one's other signatory.
-func agree(s *scenarios.Stage, month string, tariff Envelope) (one, two Side, spare *scenarios.Device) {
-	var signatures []scenarios.Call
-	appoint := func(party, partner string) (Side, *scenarios.Device) {
+// agree has two signatories of each side, who sign with devices, agree on a tariff from a month on. It returns the two
+// sides, each with both its signatories.
+func agree(s *scenarios.Stage, month, tariff string) (one, two Side) {
+	side := func(party, partner string) Side {
 		tokens := s.Devices(party, 2)
 		s.Appoint(party, name, "signatory", "", tokens[0], tokens[1])
-		for _, token := range tokens {
-			signatures = append(signatures, Side{party, partner, []crypto.Signer{token}}.call("sign",
-				scenarios.Args{"version": 1, "seal": []byte(tariff.Seal)}))
-		}
-		return Side{party, partner, []crypto.Signer{tokens[0]}}, tokens[1]
+		return Side{party, partner, month, s.Ledger(party), s.Sealer(party).Keys, []crypto.Signer{tokens[0], tokens[1]}}
 	}
-	one, spare = appoint("op-one", "op-two")
-	two, _ = appoint("op-two", "op-one")
-	s.Submit("op-one", one.call("propose", scenarios.Args{"kind": "tariff", "month": month, "seal": []byte(tariff.Seal)}))
-	s.Equal("agreed", s.Submit("op-one", signatures...), true)
-	return one, two, spare
+	s.Deploy(name, source, nil)
+	one, two = side("op-one", "op-two"), side("op-two", "op-one")
+	ref, _, err := one.Send(s.Ctx, "propose", "tariff", []byte(tariff), scenarios.Args{"kind": "tariff", "arbiter": "regulator"})
+	s.Check(err)
+	terms := scenarios.Args{"version": 1, "sealed": ref.Commitment[:], "arbiter": "regulator"}
+	s.Equal("agreed", s.Submit("op-one", one.call("sign", terms), two.call("sign", terms)), true)
+	return one, two
+}
+
+// report has a side report its usage, and returns the report as the partner opens it.
+func report(s *scenarios.Stage, side Side, file []byte) *File {
+	ref, _, err := side.Send(s.Ctx, "report", "report", file, nil)
+	s.Check(err)
+	opened, err := Parse(s.Open(side.Partner, side.Party, ref.Commitment[:]))
+	s.Check(err)
+	return opened
 }
 
 func story(s *scenarios.Stage) {
-	s.Deploy(name, source, nil)
 	start := s.NextMonth().AddDate(0, 1, 0) // not so soon that it could begin while they sign
-	m := Month{start.Format("2006-01"), Seal([]byte(storyTariff)), Seal(usage("AAAT1", "AAAT2", 6000, 4000)), Seal(usage("AAAT2", "AAAT1", 4000, 5880))}
-	one, two, spare := agree(s, m.Name, m.Tariff)
-	s.Narrate("Two signatories of each operator sign a tariff for %s. The ledger has only its seal, %x...", m.Name, m.Tariff.Seal[:8])
+	one, two := agree(s, start.Format("2006-01"), storyTariff)
+	s.Narrate("op-one seals a tariff for %s to op-two. Two signatories of each operator sign its commitment.", one.Month)
 
 	s.SetTime(start.AddDate(0, 1, 0))
-	report := func(side Side, e Envelope) scenarios.Call {
-		return side.call("report", scenarios.Args{"month": m.Name, "seal": []byte(e.Seal)})
-	}
-	s.Submit("op-one", report(one, m.Ours))
-	s.Submit("op-two", report(two, m.Theirs))
-	differences, err := Compare(m.Ours.Body, m.Theirs.Body)
+	differences, err := Compare(report(s, one, usage("AAAT1", "AAAT2", 6000, 4000)), report(s, two, usage("AAAT2", "AAAT1", 4000, 5880)))
 	s.Check(err)
-	s.Equal("the differences", differences, []Difference{{"inbound", "MOCEU", "6000", "5880", 200}})
+	s.Equal("the differences", differences, []Difference{{inbound, Traffic{json.Number(start.Format("200601")), "AAAT2", "AAAT1", "MOCEU"}, "", "6000", "5880", 200}})
 	s.Narrate("Both seal their usage. op-two counts 5880 units of MOC EU where op-one counts 6000, which is listed at 200 bp.")
 
-	s.Revoke(spare)
-	err = s.Refused(reason.NotASigner, "op-one", report(Side{one.Party, one.Partner, []crypto.Signer{spare}}, m.Theirs))
+	s.Revoke(one.Signatories[1].(*scenarios.Device))
+	err = s.Refused(reason.NotASigner, "op-one", one.call("acknowledge", scenarios.Args{"version": 1}))
+	one.Signatories = one.Signatories[:1]
 	s.Narrate("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call is refused: %v", err)
 
-	r, result, settle, err := one.Settle(m)
+	r, err := one.Settle(s.Ctx, false)
 	s.Check(err)
 	s.Equal("the amounts", []int64{r.Inbound, r.Outbound, r.Net}, []int64{67_728, 44_000, 23_728})
-	s.Submit("op-one", settle)
 	s.Narrate("op-one rates the visited sides' usage and settles: %s inbound, %s outbound, %s net.", money(r.Inbound), money(r.Outbound), money(r.Net))
-	_, err = two.Accept(s.Ctx, s.Ledger("op-two"), Month{m.Name, m.Tariff, m.Theirs, m.Ours}, result)
+	_, err = two.Accept(s.Ctx, true)
 	s.Check(err)
-	s.Submit("op-one", one.call("paid", scenarios.Args{"month": m.Name}))
+	s.Submit("op-one", one.call("paid", scenarios.Args{"month": one.Month}))
 	var paid []struct{ Month string }
 	s.Query(name, "months", one.arguments(scenarios.Args{"status": "paid"}), &paid)
-	s.Equal("the paid months", paid, []struct{ Month string }{{m.Name}})
-	s.Narrate("op-two recomputes the result and accepts it. op-one confirms the payment.")
+	s.Equal("the paid months", paid, []struct{ Month string }{{one.Month}})
+	s.Narrate("op-two recomputes the result and accepts it despite the difference. op-one confirms the payment.")
 
 	if c, ok := s.World.(*scenarios.Consortium); ok {
-		s.Equal("a node's files contain the tariff's seal", occurs(s, c.Dir, m.Tariff.Seal), true)
+		s.Equal("a node's files contain the tariff's context", occurs(s, c.Dir, []byte(one.context("tariff"))), true)
 		s.Equal("a node's files contain a price", occurs(s, c.Dir, []byte("0.123456")), false)
-		s.Narrate("The node's files contain the tariff's seal, and none of them contains its price 0.123456.")
+		s.Narrate("The node's files contain the sealed tariff, and none of them contains its price 0.123456.")
 	}
 }
 
@@ -106,13 +107,11 @@ func occurs(s *scenarios.Stage, dir string, text []byte) (found bool) {
 	return found
 }
 
-// load returns reports for the past ten years, whose signatory is the submitting service key.
-func load(s *scenarios.Stage, n int) (calls []scenarios.Call) {
+// load returns reports for a past month, whose signatory is the submitting service key.
+func load(s *scenarios.Stage, n int) []scenarios.Call {
 	s.Deploy(name, source, nil)
 	s.Appoint("op-one", name, "signatory", "", s.ServiceKey("op-one"))
-	for i := range n {
-		month := s.NextMonth().AddDate(0, -2-i%120, 0).Format("2006-01")
-		calls = append(calls, Side{Party: "op-one", Partner: "op-two"}.call("report", scenarios.Args{"month": month, "seal": []byte(Seal(nil).Seal)}))
-	}
-	return calls
+	side := Side{Party: "op-one", Partner: "op-two", Month: s.NextMonth().AddDate(0, -2, 0).Format("2006-01")}
+	sealed := s.Seal(side.Party, side.context("report"), usage("AAAT1", "AAAT2", 1, 1), side.Partner)
+	return slices.Repeat([]scenarios.Call{side.call("report", scenarios.Args{"month": side.Month, "sealed": sealed})}, n)
 }
