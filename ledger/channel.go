@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // OpChannel describes an additional channel of the consortium. In a proposal, it creates the channel. On its own,
@@ -18,11 +16,13 @@ const OpChannel Op = 77
 // Channel is the main channel's description of an additional channel. Members outside that channel learn nothing else
 // about it.
 type Channel struct {
-	Name     string    `cbor:"1,keyasint"` // [a-z0-9-]{1,32}
-	ID       Hash      `cbor:"2,keyasint"` // id of the channel's genesis transaction
-	Genesis  Hash      `cbor:"3,keyasint"` // SHA-256 of the encoded genesis block
-	Members  []uint64  `cbor:"4,keyasint"` // member numbers, ascending; the same on both channels
-	Consents []Consent `cbor:"5,keyasint"` // one for each member, in the same order
+	Name    string   `cbor:"1,keyasint"` // [a-z0-9-]{1,32}
+	ID      Hash     `cbor:"2,keyasint"` // id of the channel's genesis transaction
+	Genesis Hash     `cbor:"3,keyasint"` // SHA-256 of the encoded genesis block
+	Members []string `cbor:"4,keyasint"` // names of organisations of the main channel, in the order of the member set
+	// Consents are signatures over [Channel.ConsentMessage] with keys of the main channel, sorted by key id. A member
+	// consents with enough admin keys, or with its governance key if it is also a member of the main channel.
+	Consents []MemberSignature `cbor:"5,keyasint"`
 }
 
 // MaxChannels is the maximum number of channels in a consortium, not counting the main channel.
@@ -36,13 +36,6 @@ type FurtherChannel struct {
 	Restated uint64 `cbor:"22,keyasint,omitempty"` // log index of the latest restatement, or 0
 }
 
-// A Consent is a signature by a member's governance key over [Channel.ConsentMessage].
-type Consent struct {
-	_         struct{} `cbor:",toarray"`
-	Alg       int64
-	Signature []byte // in the same form as a transaction's
-}
-
 // ConsentContext is the domain separation prefix of [Channel.ConsentMessage].
 const ConsentContext = "quorate/channel/1\n"
 
@@ -51,7 +44,7 @@ type consented struct {
 	Main    Hash
 	Name    string
 	ID      Hash
-	Members []uint64
+	Members []string
 }
 
 // ConsentMessage returns the message that each member signs to agree to join the channel. It covers the main channel's
@@ -67,17 +60,30 @@ func (c *Channel) check() error {
 		return fmt.Errorf("invalid channel name %q", c.Name)
 	case c.ID == Hash{} || c.Genesis == Hash{}:
 		return errors.New("the channel id or the hash of its genesis block is missing")
-	case len(c.Members) == 0 || len(c.Members) > MaxMembers || len(c.Members) != len(c.Consents):
-		return fmt.Errorf("the channel has %d members and %d consents, but needs 1 to %d members with one consent each",
-			len(c.Members), len(c.Consents), MaxMembers)
+	case len(c.Members) == 0 || len(c.Members) > MaxMembers:
+		return fmt.Errorf("the channel has %d members, but needs 1 to %d", len(c.Members), MaxMembers)
 	}
-	for i, n := range c.Members {
-		if n == 0 || i > 0 && n <= c.Members[i-1] {
-			return fmt.Errorf("member number %d is zero, repeated or out of order", n)
+	for i, name := range c.Members {
+		if !ValidName(name) || slices.Contains(c.Members[:i], name) {
+			return fmt.Errorf("member name %q is invalid or repeated", name)
 		}
-		if size := len(c.Consents[i].Signature); size < 64 || size > profile.MaxSignature {
-			return fmt.Errorf("invalid consent signature size: %d bytes", size)
+	}
+	for i := 1; i < len(c.Consents); i++ {
+		if bytes.Compare(c.Consents[i-1].Key[:], c.Consents[i].Key[:]) >= 0 {
+			return errors.New("the consents are not sorted and distinct")
 		}
+	}
+	return nil
+}
+
+// Consent signs [Channel.ConsentMessage] with each key, and adds the signatures to c.
+func (c *Channel) Consent(main Hash, keys ...Signer) error {
+	for _, key := range keys {
+		signature, err := key.SignCOSE(c.ConsentMessage(main))
+		if err != nil {
+			return fmt.Errorf("consenting to a channel: %w", err)
+		}
+		c.Consents = JoinSignatures(c.Consents, []MemberSignature{{Key: key.KeyID(), Signature: signature}})
 	}
 	return nil
 }
@@ -170,25 +176,24 @@ func (d *ChannelDraft) Time() Millis { return d.tx.Expiry - min(d.tx.Expiry, Max
 
 // Channel returns the channel's description for the main channel, with Genesis and Consents unset.
 func (d *ChannelDraft) Channel() *Channel {
-	c := &Channel{Name: d.consortium.Channel, ID: d.ID()}
-	for _, m := range d.set.Members {
-		c.Members = append(c.Members, m.Number)
-	}
-	return c
+	return &Channel{Name: d.consortium.Channel, ID: d.ID(), Members: d.set.Names()}
 }
+
+// Consortium returns the first operation of the genesis transaction. The caller must not modify it.
+func (d *ChannelDraft) Consortium() *Consortium { return d.consortium }
 
 // A DraftSignature is a member's reply to a draft: its signature on the genesis transaction, and its consent.
 type DraftSignature struct {
-	Version   uint64  `cbor:"1,keyasint"` // 1
-	ID        Hash    `cbor:"2,keyasint"` // see ChannelDraft.ID
-	Protected []byte  `cbor:"3,keyasint"` // COSE protected header of the signature
-	Signature []byte  `cbor:"4,keyasint"`
-	Consent   Consent `cbor:"5,keyasint"` // has no signature in a draft of the main channel
+	Version   uint64            `cbor:"1,keyasint"` // 1
+	ID        Hash              `cbor:"2,keyasint"` // see ChannelDraft.ID
+	Protected []byte            `cbor:"3,keyasint"` // COSE protected header of the signature
+	Signature []byte            `cbor:"4,keyasint"`
+	Consents  []MemberSignature `cbor:"5,keyasint,omitempty"` // none in a draft of the main channel
 }
 
 // ParseDraftSignature decodes an encoded DraftSignature. It does not verify the signatures.
 func ParseDraftSignature(raw []byte) (*DraftSignature, error) {
-	if len(raw) > 4<<10 {
+	if len(raw) > 2*MaxBody {
 		return nil, fmt.Errorf("invalid signature size: %d bytes", len(raw))
 	}
 	var s DraftSignature
@@ -201,12 +206,13 @@ func ParseDraftSignature(raw []byte) (*DraftSignature, error) {
 	return &s, nil
 }
 
-// Sign signs the draft with a member's governance key.
-func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
+// Sign signs the draft with a member's governance key. admins are the member's admin keys on the main channel, which
+// sign its consent. Without them, the governance key consents.
+func (d *ChannelDraft) Sign(key Signer, admins ...Signer) (*DraftSignature, error) {
 	if !slices.Contains(d.tx.Signers, key.KeyID()) {
 		return nil, errors.New("the key is not the governance key of a member of the channel")
 	}
-	s := &DraftSignature{Version: 1, ID: d.ID(), Protected: Encode(coseHeader{Alg: key.Alg(), KID: key.KeyID()}), Consent: Consent{Alg: key.Alg()}}
+	s := &DraftSignature{Version: 1, ID: d.ID(), Protected: Encode(coseHeader{Alg: key.Alg(), KID: key.KeyID()})}
 	var err error
 	if s.Signature, err = key.SignCOSE(toBeSigned(s.Protected, d.Payload, ForLedger)); err != nil {
 		return nil, fmt.Errorf("signing a genesis: %w", err)
@@ -214,10 +220,13 @@ func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
 	if d.Main == (Hash{}) {
 		return s, nil
 	}
-	if s.Consent.Signature, err = key.SignCOSE(d.Channel().ConsentMessage(d.Main)); err != nil {
-		return nil, fmt.Errorf("consenting to a channel: %w", err)
+	if len(admins) == 0 {
+		admins = []Signer{key}
 	}
-	return s, nil
+	c := d.Channel()
+	err = c.Consent(d.Main, admins...)
+	s.Consents = c.Consents
+	return s, err
 }
 
 // Complete builds the genesis block from the signatures of all members, and signs it with block, which is one member's
@@ -225,7 +234,7 @@ func (d *ChannelDraft) Sign(key Signer) (*DraftSignature, error) {
 //
 // Complete does not verify the signatures. They are verified when the block and the proposal are validated.
 func (d *ChannelDraft) Complete(sigs []*DraftSignature, block crypto.Signer) ([]byte, *Channel, error) {
-	by := map[Hash]*DraftSignature{}
+	by, c := map[Hash]*DraftSignature{}, d.Channel()
 	for _, s := range sigs {
 		var h coseHeader
 		if err := Decode(s.Protected, &h); err != nil {
@@ -234,15 +243,12 @@ func (d *ChannelDraft) Complete(sigs []*DraftSignature, block crypto.Signer) ([]
 		if s.ID != d.ID() || !slices.Contains(d.tx.Signers, h.KID) {
 			return nil, nil, fmt.Errorf("the signature by key %x does not belong to this draft", h.KID)
 		}
-		by[h.KID] = s
+		by[h.KID], c.Consents = s, JoinSignatures(c.Consents, s.Consents)
 	}
-	c := d.Channel()
 	for _, m := range d.set.Members {
-		s := by[Sum(m.Keys[KeyGovernance])]
-		if s == nil {
+		if by[Sum(m.Keys[KeyGovernance])] == nil {
 			return nil, nil, fmt.Errorf("member %q has not signed", m.Name)
 		}
-		c.Consents = append(c.Consents, s.Consent)
 	}
 	env := envelope{Protected: []byte{}, Payload: d.Payload}
 	for _, id := range d.tx.Signers {

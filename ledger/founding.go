@@ -23,7 +23,9 @@ type Founding struct {
 	Time          Millis   // time of the genesis block
 
 	// Main is the id of the main channel, whose members create this one. It is zero for the main channel itself.
-	Main Hash
+	Main    Hash
+	MainSet *Hash // see Consortium
+	Private bool
 }
 
 // A FoundingMember is an initial member. Founding.Organisations must contain an organisation with the same name.
@@ -95,7 +97,7 @@ func (f *Founding) bodies() ([][]byte, error) {
 	}
 	first := Consortium{Name: f.Consortium, Channel: f.Channel, RuleVersion: f.Rules, MemberSet: Encode(set)}
 	if f.Main != (Hash{}) {
-		first.Main = &f.Main
+		first.Main, first.MainSet, first.Private = &f.Main, f.MainSet, f.Private
 	}
 	bodies := [][]byte{EncodeBody(OpConsortium, first)}
 	for _, o := range f.Organisations {

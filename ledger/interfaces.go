@@ -86,7 +86,7 @@ func (k RecordKind) Known() bool {
 	switch k {
 	case RecordContract, RecordValue, RecordRoles, RecordBusiness, RecordSource, RecordSignedCall, RecordCallRight:
 		return true
-	case RecordCrash, RecordQuarantine:
+	case RecordCrash, RecordQuarantine, RecordImported, RecordMainSet, RecordMainChunk:
 		return true
 	case RecordBatch, RecordOperator, RecordOperatorDER, RecordUnprovenKey, RecordUnprovenDER:
 		return true

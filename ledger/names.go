@@ -68,6 +68,10 @@ func (o Op) String() string {
 		return "call"
 	case OpAppoint:
 		return "appoint"
+	case OpImport:
+		return "import"
+	case OpRelay:
+		return "relay"
 	case OpCallRight:
 		return "call-right"
 	case OpDeploy:

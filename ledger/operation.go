@@ -116,6 +116,10 @@ type Consortium struct {
 	MemberSet   []byte `cbor:"4,keyasint"` // the first MemberSet, encoded
 	// Main is the id of the main channel, which creates this one. It is nil in the main channel itself.
 	Main *Hash `cbor:"5,keyasint,omitempty"`
+	// MainSet is the hash of the main channel's member set, from which this channel verifies proofs. See [Relay].
+	MainSet *Hash `cbor:"6,keyasint,omitempty"`
+	// Private makes the nodes serve only authenticated readers. See [ReadReader].
+	Private bool `cbor:"7,keyasint,omitempty"`
 }
 
 // Roles of an organisation, as bits.
@@ -294,6 +298,10 @@ func ParseBody(raw []byte) (Op, any, error) {
 		args = new(Call)
 	case OpAppoint:
 		args = new(Appoint)
+	case OpImport:
+		args = new(Import)
+	case OpRelay:
+		args = new(Relay)
 	case OpCallRight:
 		args = new(CallRightChange)
 	case OpDeploy:
@@ -378,6 +386,8 @@ func checkBody(args any) error {
 		if len(a.Text) == 0 || len(a.Text) > MaxSourcePart {
 			return fmt.Errorf("a part of a source has 1 to %d bytes", MaxSourcePart)
 		}
+	case *Relay:
+		return a.check()
 	case *Foreign:
 		return a.check()
 	case *Issue:

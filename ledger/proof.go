@@ -1,6 +1,10 @@
 package ledger
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
 
 // ReceiptExtra is the extra data of a receipt, which is a C2SP tlog-proof. A verifier rebuilds the log entry from it
 // and the certificate. If the entry is not a publication, Before holds the whole entry.
@@ -66,6 +70,19 @@ func (x *ReceiptExtra) MemberChain() (*ProvenChain, error) {
 		}
 	}
 	return out, nil
+}
+
+// ParseStatusProof decodes a status proof and its extra data, whose chunk has the right size. It verifies nothing.
+func ParseStatusProof(raw []byte) (*tlog.Proof, *StatusExtra, error) {
+	proof, err := tlog.ParseProof(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	x, err := ParseStatusExtra(proof.Extra)
+	if err == nil && len(x.Chunk) != ChunkSize {
+		err = fmt.Errorf("a status chunk of %d bytes", len(x.Chunk))
+	}
+	return proof, x, err
 }
 
 // ParseStatusExtra decodes the extra data of a status proof.

@@ -199,4 +199,5 @@ type ChannelRecord struct {
 	NextRules uint64 `cbor:"12,keyasint,omitempty"`
 	Hold      Millis `cbor:"13,keyasint,omitempty"` // minimum activation delay of proposals that grant privileges
 	Main      *Hash  `cbor:"14,keyasint,omitempty"` // id of the main channel; nil in the main channel itself
+	MainSet   *Hash  `cbor:"15,keyasint,omitempty"` // hash of the main channel's newest member set that a Relay has proved
 }

@@ -6,18 +6,19 @@ import "slices"
 // the organisation's admin keys can stay offline. Its dates, quotas and bulk revocation are those of a line key.
 const (
 	RightUpload   uint64 = 1 << 2 // upload a batch that a line key signed
-	RightAccept   uint64 = 1 << 3 // accept the transfer of a device to the organisation
+	RightAccept   uint64 = 1 << 3 // accept the transfer of a device to the organisation, or import one
 	RightActivate uint64 = 1 << 4 // activate a device that the organisation holds
 	RightIssue    uint64 = 1 << 5 // publish operator certificates, and revoke those that it published
 	RightCall     uint64 = 1 << 6 // call the contracts that its CallRights name
 	RightAppoint  uint64 = 1 << 7 // appoint bare keys to roles in those contracts, and withdraw them in any
+	RightRead     uint64 = 1 << 8 // read a private channel
 
 	// AllRights has every right of a line key or service key.
-	AllRights = RightAppoint<<1 - 1
+	AllRights = RightRead<<1 - 1
 )
 
 // rightNames are the names of the rights, by bit.
-var rightNames = []string{"publish", "suspend", "upload", "accept", "activate", "issue", "call", "appoint"}
+var rightNames = []string{"publish", "suspend", "upload", "accept", "activate", "issue", "call", "appoint", "read"}
 
 // RightNames returns the names of the rights that are set.
 func RightNames(rights uint64) []string { return bitNames(rights, rightNames) }

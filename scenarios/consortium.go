@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,6 +26,10 @@ type Consortium struct {
 	Dir    string // has the layout of "quorate up --dir"
 	Nodes  []string
 	Client *client.Client
+	// NewChannel starts a private channel from a genesis file. Its client reads with the first member's service key.
+	NewChannel func(ctx context.Context, name string, genesis []byte) (*Consortium, error)
+	// Main is the main channel, whose clock a private channel shares. It is nil for the main channel itself.
+	Main *Consortium
 
 	stopped atomic.Pointer[time.Time]
 	serial  int // of the newest device
@@ -32,6 +37,9 @@ type Consortium struct {
 
 // Now implements World. The clock is the system's until the first SetTime.
 func (c *Consortium) Now() time.Time {
+	if c.Main != nil {
+		return c.Main.Now()
+	}
 	if t := c.stopped.Load(); t != nil {
 		return *t
 	}
@@ -43,11 +51,7 @@ func (c *Consortium) SetTime(t time.Time) { c.stopped.Store(&t) }
 
 // Keys returns the keys in the files orgs/ORG/FILE. Both names may be patterns, such as "admin-*.key".
 func (c *Consortium) Keys(org, file string) ([]ledger.Signer, error) {
-	files, err := filepath.Glob(filepath.Join(c.Dir, "orgs", org, file))
-	if err != nil || len(files) == 0 {
-		return nil, fmt.Errorf("no key matches orgs/%s/%s", org, file)
-	}
-	return input.ReadSigners(files)
+	return input.ReadTrialKeys(c.Dir, org, file)
 }
 
 // Ledger implements World. The Ledger is a *Remote.
@@ -67,6 +71,9 @@ func (c *Consortium) Deploy(ctx context.Context, name, source string, parameters
 		return err
 	}
 	for _, org := range []string{"op-one", "op-two", "acme-cells", "bolt-sensors", "regulator"} {
+		if _, err := os.Stat(filepath.Join(c.Dir, "orgs", org)); err != nil && c.Main != nil {
+			continue // It is not in this channel.
+		}
 		if err := c.allowCalls(ctx, org, name); err != nil {
 			return fmt.Errorf("letting %s call %s: %w", org, name, err)
 		}

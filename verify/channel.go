@@ -15,8 +15,9 @@ type Further struct {
 	Set *ledger.MemberSet // the channel's initial member set
 	// Policy is the trust policy for Set. It expires with the main channel's policy. Use [Trust] to follow later member
 	// sets.
-	Policy *tlog.Policy
-	Leaf   uint64 // log index of the main channel's statement about this channel
+	Policy  *tlog.Policy
+	Private bool   // its nodes serve only authenticated readers
+	Leaf    uint64 // log index of the main channel's statement about this channel
 }
 
 // Channel verifies an encoded [ledger.ChannelProof], which shows that the main channel's members created an additional
@@ -54,18 +55,14 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 	if err != nil {
 		return nil, reason.New(reason.ChannelProof, "%v", err)
 	}
-	var numbers []uint64
-	for _, m := range set.Members {
-		numbers = append(numbers, m.Number)
-	}
 	consortium, _, _ := strings.Cut(p.Policy().Origin, "/")
 	switch {
 	case set.Consortium != consortium || founding.Name != consortium:
 		return nil, reason.New(reason.ChannelProof, "the channel belongs to consortium %q, but the policy is for %q", set.Consortium, consortium)
 	case set.Channel != c.Name || founding.Channel != c.Name:
 		return nil, reason.New(reason.ChannelProof, "the genesis is for channel %q, but the main channel created %q", set.Channel, c.Name)
-	case set.Number != 1 || !slices.Equal(numbers, c.Members):
-		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v", numbers, c.Members)
+	case set.Number != 1 || !slices.Equal(set.Names(), c.Members):
+		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v", set.Names(), c.Members)
 	}
-	return &Further{Channel: *c, Set: set, Policy: set.PolicyUntil(0, p.Policy().Expires), Leaf: at.Index}, nil
+	return &Further{Channel: *c, Set: set, Policy: set.PolicyUntil(0, p.Policy().Expires), Private: founding.Private, Leaf: at.Index}, nil
 }

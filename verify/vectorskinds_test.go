@@ -53,6 +53,8 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpCall:               {&ledger.Call{}},
 		ledger.OpAppoint:            {&ledger.Appoint{}},
 		ledger.OpCallRight:          {&ledger.CallRightChange{}},
+		ledger.OpImport:             {&ledger.Import{}},
+		ledger.OpRelay:              {&ledger.Relay{}},
 		ledger.OpCrashStatement:     {&ledger.CrashStatement{}},
 		ledger.OpRelease:            {&ledger.Release{}},
 		ledger.OpDeploy:             {&ledger.Deploy{}},

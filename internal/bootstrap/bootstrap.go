@@ -44,7 +44,16 @@ type genesisFile struct {
 	Channel           string          `json:"channel"`    // [a-z0-9-]{1,32}
 	Organisations     []genesisOrg    `json:"organisations"`
 	StandardContracts bool            `json:"standard_contracts,omitempty"` // deploy the standard contracts
+	Private           bool            `json:"private,omitempty"`            // an additional channel with its own nodes and authenticated readers
 	Comment           json.RawMessage `json:"comment,omitempty"`            // free text, ignored
+
+	main    ledger.Hash // see Within
+	mainSet *ledger.Hash
+}
+
+// Within makes the file describe an additional channel of the main channel with this id and these members.
+func (g *genesisFile) Within(main ledger.Hash, set *ledger.MemberSet) {
+	g.main, g.mainSet = main, new(ledger.Sum(ledger.Encode(set)))
 }
 
 // OrgForm describes an organisation in a genesis file or a proposal file.
@@ -198,14 +207,18 @@ func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 type KeySource struct {
 	Dir    string            // has one subdirectory for each organisation
 	Public bool              // read public keys (NAME.pub) and generate nothing
-	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel
+	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel, unless the channel is private
 }
 
 // Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
 // returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
 // are not available, because the source is public or names the main channel.
 func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
-	f = &ledger.Founding{Consortium: g.Consortium, Channel: g.Channel, Rules: ledger.NewestRules}
+	f = &ledger.Founding{Consortium: g.Consortium, Channel: g.Channel, Rules: ledger.NewestRules,
+		Main: g.main, MainSet: g.mainSet, Private: g.Private}
+	if g.Private && g.mainSet == nil {
+		return nil, nil, nil, errors.New("only an additional channel can be private; see quorate channel --help")
+	}
 	for _, o := range g.Organisations {
 		org, err := o.Record()
 		if err != nil {
@@ -232,10 +245,10 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.Founding, gov []ledger.Sig
 		}
 		switch member := org.Roles&ledger.RoleMember != 0; {
 		case !member:
-		case from.main != nil:
+		case from.main != nil && !g.Private:
 			i := slices.Index(from.main.Names(), o.Name)
 			if i < 0 {
-				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel; its members are %v", o.Name, from.main.Names())
+				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel, whose members are %v; set \"private\" to give it a node of its own", o.Name, from.main.Names())
 			}
 			row := from.main.Members[i]
 			f.Members = append(f.Members, ledger.FoundingMember{Name: row.Name, Number: row.Number, Keys: row.Keys})

@@ -30,11 +30,12 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 	if g.Consortium != set.Consortium || g.Channel == set.Channel {
 		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
 	}
+	g.Within(main, set)
 	f, _, _, err := g.Keys(KeySource{Dir: keys, Public: true, main: set})
 	if err != nil {
 		return nil, err
 	}
-	f.Main, f.Time = main, ledger.MillisOf(now)
+	f.Time = ledger.MillisOf(now)
 	rand.Read(f.Nonce[:])
 	if err := ValidateUnsigned(*f); err != nil {
 		return nil, err
@@ -103,7 +104,7 @@ func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*le
 	}
 	sigs := slices.Clone(more)
 	for _, f := range files {
-		raw, err := input.ReadSmall(f, 16<<10)
+		raw, err := input.ReadSmall(f, 2*ledger.MaxBody)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -22,9 +22,13 @@ func (o *genesisOrg) serviceKey(f *ledger.Founding, k *keyMaker, roles uint64) e
 	if err != nil {
 		return err
 	}
+	rights := ledger.ServiceRights(roles)
+	if f.Private {
+		rights |= ledger.RightRead
+	}
 	calls, initialRoles := access.Standard(roles)
 	f.LineKeys = append(f.LineKeys, ledger.FoundingLineKey{Owner: o.Name, Signer: s, LineKey: ledger.LineKey{SPKI: spki,
 		Calls: calls, Roles: initialRoles,
-		Rights: ledger.ServiceRights(roles), QuotaDay: cmp.Or(o.QuotaDay, 1_000_000), QuotaTotal: cmp.Or(o.QuotaTotal, 100_000_000)}})
+		Rights: rights, QuotaDay: cmp.Or(o.QuotaDay, 1_000_000), QuotaTotal: cmp.Or(o.QuotaTotal, 100_000_000)}})
 	return nil
 }

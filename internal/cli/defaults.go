@@ -29,6 +29,8 @@ func variableFor(flag string) string {
 		return "QUORATE_NODE"
 	case "policy":
 		return "QUORATE_POLICY"
+	case "reader":
+		return "QUORATE_READER"
 	case "service":
 		return "QUORATE_SERVICE"
 	case "allow-network":

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -22,13 +21,15 @@ import (
 
 // Remote holds the flags of commands that talk to nodes.
 type Remote struct {
-	Cmd     *cobra.Command
-	Nodes   []string
-	Policy  string
-	Channel string
-	Proof   string // path of a further channel's proof
-	wait    time.Duration
-	MaxAge  time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
+	Cmd       *cobra.Command
+	Nodes     []string
+	Policy    string
+	Channel   string
+	Proof     string        // path of a further channel's proof
+	reader    string        // the key that reads a private channel
+	readerKey ledger.Signer // once it is open
+	wait      time.Duration
+	MaxAge    time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
 }
 
 // Flags adds the flags to a command.
@@ -39,7 +40,21 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 	_ = cmd.Flags().SetAnnotation("policy", asksNodes, nil) // It fails only if the flag is missing.
 	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust policy is for that (default: the policy's channel)")
 	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
+	r.ReaderFlag(cmd)
 	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
+}
+
+// ReaderFlag adds only the flag --reader.
+func (r *Remote) ReaderFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.reader, "reader", "", "key that may read a private channel")
+}
+
+// ReaderKey returns the key of --reader, or nil.
+func (r *Remote) ReaderKey() (_ ledger.Signer, err error) {
+	if r.reader != "" && r.readerKey == nil {
+		r.readerKey, _, err = input.ReadSigner(r.reader)
+	}
+	return r.readerKey, err
 }
 
 // Client returns a client for the channel that the flags select. If that is not the trust policy's own channel, Client
@@ -73,6 +88,9 @@ func (r *Remote) clientConfig() (cfg client.Config, err error) {
 		return cfg, err
 	}
 	cfg = client.Config{Nodes: r.Nodes, Wait: r.wait, MaxAge: r.MaxAge}
+	if cfg.Reader, err = r.ReaderKey(); err != nil {
+		return cfg, err
+	}
 	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
 		cfg.MaxAge, err = r.Cmd.Flags().GetDuration("max-age")
 	}
@@ -114,6 +132,10 @@ func (r *Remote) furtherChannel(c *client.Client) (*verify.Further, error) {
 			return nil, nil
 		}
 		_, f, err := c.ChannelProof(r.Cmd.Context(), name)
+		if err == nil && f.Private {
+			return nil, input.Usage(fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
+				"name only its own nodes, and pass its own --policy or a --channel-proof", name))
+		}
 		return f, err
 	}
 	f, err := ReadChannelProof(r.Proof, c.Trust())
@@ -128,28 +150,28 @@ func (r *Remote) furtherChannel(c *client.Client) (*verify.Further, error) {
 }
 
 // FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.
-func FetchHealth(ctx context.Context, node, below string) (*wire.HealthPage, error) {
+func FetchHealth(ctx context.Context, h *http.Client, node, below string) (*wire.HealthPage, error) {
 	// An unhealthy node sends the same page with status 503.
-	data, _, err := FetchPage(ctx, node, "/readyz"+below, 4<<20)
+	data, _, err := FetchPage(ctx, h, node, "/readyz"+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}
-	var h wire.HealthPage
-	if err := json.Unmarshal(data, &h); err != nil {
+	var page wire.HealthPage
+	if err := json.Unmarshal(data, &page); err != nil {
 		return nil, fmt.Errorf("decoding the health report of %s: %w", client.RedactURL(node), err)
 	}
-	return &h, nil
+	return &page, nil
 }
 
 // FetchPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
-func FetchPage(ctx context.Context, node, path string, most int64) (data []byte, status int, err error) {
+func FetchPage(ctx context.Context, h *http.Client, node, path string, most int64) (data []byte, status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%q is not the URL of a node", client.RedactURL(node))
 	}
-	resp, err := outbound.Named().Do(req)
+	resp, err := h.Do(req)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -96,8 +96,9 @@ func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 	flag, copy := cmd.Flags().Lookup("policy"), defaultPolicyCopy(cmd.Context(), saved.Policy)
 	if _, online := flag.Annotations[asksNodes]; online {
 		nodes, _ := cmd.Flags().GetStringSlice("node")
+		reader, _ := (&Remote{reader: cmd.Flags().Lookup("reader").Value.String()}).ReaderKey() // The command reports the error.
 		k, err := trustpolicy.Open(trustpolicy.Config{File: saved.Policy, Copy: copy, Log: warningLog(cmd),
-			Client: client.Config{Nodes: nodes}})
+			Client: client.Config{Nodes: nodes, Reader: reader}})
 		if err == nil {
 			renewDaily(cmd.Context(), k)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -121,7 +122,7 @@ func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.C
 
 // servedAt returns the channels that a node reports that it serves.
 func servedAt(ctx context.Context, node string) ([]string, error) {
-	h, err := FetchHealth(ctx, node, "")
+	h, err := FetchHealth(ctx, outbound.Named(), node, "")
 	if err != nil {
 		return nil, err
 	}

@@ -159,7 +159,7 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 // Needs returns a usage error if one of the given flags is empty. flags maps the names of flags to their values. Only
 // the names listed in this function are checked, in that order.
 func Needs(flags map[string]string) error {
-	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "legal-name", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why"} {
+	for _, name := range []string{"config", "dir", "member", "node", "policy", "signer", "receipt", "org", "legal-name", "serial", "country", "home-domain", "nf-type", "to", "new", "key", "main", "genesis", "draft", "keys", "block-key", "out", "why", "admin", "reader"} {
 		if v, ok := flags[name]; ok && v == "" {
 			if variable := variableFor(name); variable != "" {
 				return input.Usage(fmt.Errorf("--%s is missing; pass it or set %s", name, variable))

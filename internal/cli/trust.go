@@ -61,7 +61,7 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 			continue
 		}
 		_, proved, err := x.Main.ChannelProof(ctx, f.Name)
-		if code, _ := reason.CodeOf(err); code == reason.UnknownChannel {
+		if code, _ := reason.CodeOf(err); code == reason.UnknownChannel || code == reason.ReaderCredential || code == reason.NotAReader {
 			fmt.Fprintf(x.Out, "channel    %s was skipped: %s\n", f.Name, code)
 			continue
 		}

@@ -4,10 +4,12 @@ import (
 	"encoding/pem"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 // KeyKinds maps the names of key types on the command line to their algorithms.
@@ -48,4 +50,13 @@ func ReadPublic(path string) ([]byte, error) {
 		return nil, Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	return block.Bytes, nil
+}
+
+// ReadTrialKeys reads the keys DIR/orgs/ORG/FILE of a consortium that "quorate up" created. org and file may be patterns.
+func ReadTrialKeys(dir, org, file string) ([]ledger.Signer, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "orgs", org, file))
+	if err != nil || len(files) == 0 {
+		return nil, fmt.Errorf("no key matches orgs/%s/%s", org, file)
+	}
+	return ReadSigners(files)
 }

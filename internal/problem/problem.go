@@ -47,11 +47,11 @@ func Status(c reason.Code) int {
 		return http.StatusMethodNotAllowed
 	case reason.Timeout, reason.Held:
 		return http.StatusAccepted // resubmitting is safe; only Held guarantees that the request was stored
-	case reason.AdminTokenRefused, reason.StationTokenRefused:
+	case reason.AdminTokenRefused, reason.StationTokenRefused, reason.ReaderCredential:
 		return http.StatusUnauthorized
 	case reason.Internal, reason.ServiceFailed:
 		return http.StatusInternalServerError
-	case reason.AdminRoleMissing, reason.BadSignature, reason.NotAuthenticated:
+	case reason.AdminRoleMissing, reason.NotAReader, reason.BadSignature, reason.NotAuthenticated:
 		return http.StatusForbidden
 	case reason.Malformed, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
 		reason.BadFilter, reason.BadSearch, reason.SearchPrivateKey:

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"encoding/json"
@@ -33,6 +34,7 @@ type Channel struct {
 	ID           ledger.Hash
 	GenesisBlock []byte
 	Set          *ledger.MemberSet
+	founding     ledger.Consortium
 	tag          ledger.Hash // identifies the channel in the peer protocol; zero for the main channel
 	Data         string      // the node's data directory
 	listen       string      // host:port for clients; "" uses the main channel's address
@@ -68,21 +70,16 @@ func NewChannelOf(genesis []byte) (*Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Channel{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, healthLock: make(chan struct{}, 1)}, nil
+	_, args, err := ledger.ParseBody(b.Txs[0].Bodies[0])
+	if err != nil {
+		return nil, err
+	}
+	return &Channel{Name: set.Channel, ID: b.Txs[0].ID, GenesisBlock: genesis, Set: set, founding: *args.(*ledger.Consortium),
+		healthLock: make(chan struct{}, 1)}, nil
 }
 
-// main returns the id of the main channel that the genesis block names. It returns false for the main channel itself.
-func (c *Channel) main() (ledger.Hash, bool) {
-	b, err := ledger.ParseBlock(c.GenesisBlock)
-	if err != nil {
-		return ledger.Hash{}, false
-	}
-	_, args, err := ledger.ParseBody(b.Txs[0].Bodies[0])
-	if a, ok := args.(*ledger.Consortium); err == nil && ok && a.Main != nil {
-		return *a.Main, true
-	}
-	return ledger.Hash{}, false
-}
+// Private reports whether the channel authenticates its readers. Such a channel has a node to itself.
+func (c *Channel) Private() bool { return c.founding.Private }
 
 // running returns the channel's node, or nil and the reason why it is not running.
 func (c *Channel) running() (*node.Node, string) {
@@ -306,6 +303,7 @@ func (f *further) run(c *Channel) {
 	ctx, stop := context.WithCancel(f.ctx)
 	defer stop()
 	f.wg.Go(func() { f.m.followResponderKey(ctx, c, n) })
+	f.wg.Go(func() { f.m.relayProofs(ctx, c, f.m.Node) })
 	switch err := n.Failure(f.ctx); {
 	case errors.Is(err, node.ErrRemoved):
 		f.leave(c, n, err, log)
@@ -353,22 +351,15 @@ func createdBy(ctx context.Context, first ledger.Reader, c *Channel) error {
 		if err := ledger.Decode(rec.Value, &f); err != nil {
 			return err
 		}
-		switch numbers := memberNumbers(c.Set); {
-		case f.Name != c.Name || f.ID != c.ID || !slices.Equal(f.Members, numbers):
-			return reason.New(reason.ChannelNotCreated, "the main channel created %q with members %v, but the genesis block has %q with %v", f.Name, f.Members, c.Name, numbers)
+		switch names := c.Set.Names(); {
+		case f.Name != c.Name || f.ID != c.ID || !slices.Equal(f.Members, names):
+			return reason.New(reason.ChannelNotCreated, "the main channel created %q with members %v, but the genesis block has %q with %v", f.Name, f.Members, c.Name, names)
 		case f.Genesis != c.tag:
 			return reason.New(reason.ChannelNotCreated, "the approved genesis block of %q has SHA-256 %x, but this one has %x", f.Name, f.Genesis, c.tag)
 		}
 		return nil
 	}
 	return reason.New(reason.ChannelNotCreated, "%q, id %x", c.Name, c.ID)
-}
-
-func memberNumbers(set *ledger.MemberSet) (out []uint64) {
-	for _, m := range set.Members {
-		out = append(out, m.Number)
-	}
-	return out
 }
 
 // close stops all further channels concurrently.
@@ -436,8 +427,11 @@ func ReadChannel(dir, name string, first *Channel, self string) (*Channel, error
 	if err := Within(c.Set, first.Set); err != nil {
 		return nil, err
 	}
-	if main, ok := c.main(); !ok || main != first.ID {
-		return nil, fmt.Errorf("its genesis block names %x as the main channel, but the main channel is %x", main, first.ID)
+	if main := cmp.Or(c.founding.Main, &ledger.Hash{}); *main != first.ID {
+		return nil, fmt.Errorf("its genesis block names %x as the main channel, but the main channel is %x", *main, first.ID)
+	}
+	if c.Private() {
+		return nil, errors.New("a private channel needs a node of its own; use quorate channel configure")
 	}
 	if err := c.checkMembership(self, filepath.Join(dir, ChannelSets)); err != nil {
 		return nil, err

@@ -54,8 +54,8 @@ type Config struct {
 	// OCSP holds the settings of the OCSP responder.
 	OCSP OCSPConfig `json:"ocsp,omitzero"`
 
-	// Listen is the host:port for clients. It serves HTTP, or HTTPS with the setting tls, without authentication.
-	// Port 0 picks a free port.
+	// Listen is the host:port for clients. It serves HTTP, or HTTPS with the setting tls. Only a private channel
+	// authenticates its clients. Port 0 picks a free port.
 	Listen string `json:"listen"`
 
 	// ListenPeers is the host:port for the other members, which connect by mutual TLS 1.3 with the keys of the current
@@ -70,6 +70,15 @@ type Config struct {
 	// default the node runs no further channels. As with Data, never copy an old one back.
 	Channels string `json:"channels,omitempty"`
 
+	// MainNodes are the URLs of the main channel's nodes, from which a private channel's node relays proofs. MainChannel is
+	// that channel's name, by default "main".
+	MainNodes   []string `json:"main_nodes,omitempty"`
+	MainChannel string   `json:"main_channel,omitempty"`
+
+	// URLs are those at which readers reach a private channel's node. It accepts only tokens that name one of them. The
+	// default is the IP address and port of the connection.
+	URLs []string `json:"urls,omitempty"`
+
 	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node
 	// allows 512 in total.
 	FollowersPerAddress int `json:"followers_per_address,omitempty"`
@@ -82,6 +91,9 @@ type Config struct {
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
 	keys         *nodeKeys
+	founding     ledger.Consortium
+	mainNodes    []ledger.Reader
+	hosts        []string
 }
 
 // ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
@@ -115,7 +127,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
 	}
-	return nil
+	return c.checkPrivate()
 }
 
 func (c *Config) checkFollowers() error {
@@ -129,14 +141,11 @@ func (c *Config) checkGenesis() (err error) {
 	if c.GenesisBlock, err = os.ReadFile(c.Genesis); err != nil {
 		return err
 	}
-	if c.Set, err = bootstrap.GenesisMembers(c.GenesisBlock); err != nil {
-		return err
-	}
-	b, err := ledger.ParseBlock(c.GenesisBlock)
+	first, err := NewChannelOf(c.GenesisBlock)
 	if err != nil {
 		return err
 	}
-	c.ChannelID = b.Txs[0].ID
+	c.Set, c.ChannelID, c.founding = first.Set, first.ID, first.founding
 	return nil
 }
 
@@ -318,7 +327,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	}
 	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
 		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
-		Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
+		MainNodes: c.mainNodes, hosts: c.hosts, Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
 	if !c.SoleMember() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

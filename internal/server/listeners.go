@@ -55,7 +55,11 @@ func (fs *listeners) open(address string) (*listener, error) {
 	l := daemon.Listener{Name: "listen", Address: address, TLS: fs.m.Daemon.TLSConfig(), Probes: true, Ready: health(f.allChannels),
 		Limits: daemon.Limits{Connections: MaxConnections, ClientConnections: MaxConnections / 8, ClientRate: clientRate},
 		Tune:   func(s *http.Server) { s.ReadTimeout = 20 * time.Second }}
-	at, err := fs.m.Daemon.Listen(l, f)
+	var handler http.Handler = f
+	if g := fs.m.gate; g != nil {
+		handler, l.Ready = g.guard(f), g.probe(l.Ready)
+	}
+	at, err := fs.m.Daemon.Listen(l, handler)
 	if err != nil {
 		return nil, err
 	}

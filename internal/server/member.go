@@ -135,6 +135,8 @@ type MemberConfig struct {
 	Addresses   map[string]string // peer addresses, by member name
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
+	MainNodes   []ledger.Reader   // for a private channel: the nodes of the main channel
+	hosts       []string          // for a private channel: see Config.URLs
 	logWaiting  bool              // log the members that the node is waiting for
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
@@ -149,6 +151,7 @@ type Member struct {
 	first     *Channel   // the main channel, which creates the others
 	Node      *node.Node // the main channel's node
 	Listeners *listeners
+	gate      *gate          // nil unless the node runs a private channel
 	further   *further       // nil until Attend is called
 	URL       string         // base URL of the main channel for clients
 	Daemon    *daemon.Daemon // the client listeners and the monitor; it fails with the peer port or the main node
@@ -165,7 +168,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 		return nil, err
 	}
 	first.Data = cfg.Data
-	m := &Member{cfg: cfg, Name: cfg.Name, first: first}
+	m := &Member{cfg: cfg, Name: cfg.Name, first: first, gate: newGate(first, cfg)}
 	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers), pages: share.NewDividedSlots(maxConsolePages, 4)}
 	if m.Daemon, err = daemon.New(cfg.Settings, daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: health(m.Listeners.channels)}); err != nil {
 		return nil, err
@@ -217,6 +220,9 @@ func (m *Member) serve(ctx context.Context) error {
 		return err
 	}
 	go m.followResponderKey(m.Daemon.Stopping(), m.first, m.Node)
+	if m.first.Private() {
+		m.Daemon.Go(func(ctx context.Context) { m.relayProofs(ctx, m.first, m.cfg.MainNodes...) })
+	}
 	go func() {
 		if err := m.Node.Failure(m.Daemon.Stopping()); err != nil {
 			m.Daemon.Fail(err)

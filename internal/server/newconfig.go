@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/hex"
 	"net"
-	"net/netip"
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/ledger"
@@ -42,8 +41,8 @@ func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstra
 // listenAddress returns the address to listen on so that others can reach a node at the given one. Unless that is a
 // loopback address, the node listens on all interfaces, because its public address may belong to a NAT gateway.
 func listenAddress(public string) string {
-	host, port, _ := net.SplitHostPort(public)
-	if ip, err := netip.ParseAddr(host); host == "localhost" || err == nil && ip.IsLoopback() {
+	_, port, _ := net.SplitHostPort(public)
+	if isLoopback(public) {
 		return public
 	}
 	return ":" + port

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/quota"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/relay"
 )
 
 // A registry has the quotas and the expiries of a channel's organisations. Nodes report them, because a factory runs no
@@ -61,6 +62,13 @@ func (r *registry) read(ctx context.Context, reader ledger.Reader, channel strin
 	})
 	if err != nil {
 		return err
+	}
+	chunks, err := relay.Needed(ctx, reader, now)
+	if err != nil {
+		return err
+	}
+	for _, chunk := range chunks {
+		r.expiries = append(r.expiries, daemon.Expiry{Kind: "imported_devices", Name: channel, At: (chunk.AsOf + ledger.ImportLife).Time(), Automatic: true})
 	}
 	lastCA := map[*ledger.OrgRecord]int64{} // A CA that has a successor needs no attention.
 	err = eachRecord(ctx, reader, ledger.RecordCA, func(_ []byte, ca *ledger.CARecord) error {

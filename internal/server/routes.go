@@ -10,8 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A route sends every request at or below Prefix to Handler. No route needs authentication: transactions are signed,
-// and anyone who reaches the port may read. A confidential channel therefore needs an address of its own.
+// A route sends every request at or below Prefix to Handler. No route authenticates its client. Transactions are
+// signed, and a private channel has a [gate] in front of all routes.
 type route struct {
 	Prefix  string
 	Handler http.Handler

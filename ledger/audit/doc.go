@@ -17,6 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -29,6 +30,7 @@ type Config struct {
 	Channel string           // channel name; default "main"
 	Nodes   []string         // base URLs of the members' nodes; only these are compared, so list them all
 	HTTP    *http.Client     // default: one with a timeout of 20 seconds
+	Reader  ledger.Signer    // a key that may read the channel, if it is private
 	Now     func() time.Time // the clock; required
 	Random  io.Reader        // an unpredictable source for sampling, such as crypto/rand.Reader; required
 	Log     *slog.Logger     // receives a line for each alarm that is raised or cleared; required
@@ -113,7 +115,8 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 	}
 	var nodes []*node
 	for _, url := range a.cfg.Nodes {
-		c, err := client.New(client.Config{Nodes: []string{url}, Channel: a.cfg.Channel, Policy: p, HTTP: a.cfg.HTTP, Now: a.cfg.Now})
+		c, err := client.New(client.Config{Nodes: []string{url}, Channel: a.cfg.Channel, Policy: p, HTTP: a.cfg.HTTP, Now: a.cfg.Now,
+			Reader: a.cfg.Reader})
 		if err != nil {
 			return fmt.Errorf("auditing %s: %w", client.RedactURL(url), err)
 		}

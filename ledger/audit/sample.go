@@ -151,7 +151,7 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 	if cert, err := profile.ParseIssued(x.der); err == nil && cert.SharesSerialNumber() {
 		return nil
 	}
-	raw, a, err := online.Ask(ctx, r.cfg.HTTP, n.secretURL, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
+	raw, a, err := online.Ask(ctx, n.client.HTTP(), n.secretURL, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

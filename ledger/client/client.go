@@ -58,6 +58,9 @@ type Config struct {
 	// client always does so from an age of one minute, or if it has followed the log to a clearly later time. If all are
 	// too old, it returns the newest, so the caller must still check its age.
 	MaxAge time.Duration
+	// Reader is a key that may read a private channel. Nodes must then list only that channel's nodes, because the client
+	// may send a transaction to any of them.
+	Reader ledger.Signer
 }
 
 // A Client accesses one channel through one or more nodes. It is safe for concurrent use.
@@ -106,6 +109,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Reader != nil {
+		cfg.HTTP = withReader(cfg)
 	}
 	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
 	c.cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.

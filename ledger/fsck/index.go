@@ -338,6 +338,7 @@ var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordP
 	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "endorsed run", ledger.RecordCA: "CA", ledger.RecordFinding: "misbehaviour report", ledger.RecordStanding: "member status",
 	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordCallRight: "call right", ledger.RecordBusiness: "call",
 	ledger.RecordSource: "source", ledger.RecordSignedCall: "signed call",
+	ledger.RecordImported: "imported device", ledger.RecordMainSet: "main channel's member set", ledger.RecordMainChunk: "main channel's status chunk",
 	ledger.RecordCrash: "crashed transaction", ledger.RecordQuarantine: "quarantine",
 	ledger.RecordHeight: "block", ledger.RecordChannel: "channel", ledger.RecordRekey: "refused rekey"}
 

@@ -204,6 +204,10 @@ func (x *Chronicle) Status(ctx context.Context, leaf uint64) (ledger.StatusAnswe
 	if extra.Path == nil {
 		extra.Path = []ledger.Hash{}
 	}
+	if out.Status == ledger.NoStatus && leaf < uint64(len(x.Leaves)-1) {
+		out.Proof, err = x.prove(uint64(len(x.Leaves)-1), ledger.Encode(extra))
+		return out, err
+	}
 	p, err := ledger.ReadPublication(x.record, leaf)
 	if err != nil {
 		return out, ledger.ErrNotFound

@@ -27,33 +27,33 @@ func (e *enactment) createChannel(c *ledger.Channel) *reason.Error {
 	if len(s.registry.channels) >= ledger.MaxChannels {
 		return reason.New(reason.TooManyChannels, "%d", ledger.MaxChannels)
 	}
-	m, err := s.Members()
-	if err != nil {
-		return reason.New(reason.ChannelMemberUnknown, "%v", err)
-	}
-	if no := CheckConsent(s.channel.Channel, m, c); no != nil {
+	if no := s.checkConsent(c); no != nil {
 		return no
 	}
 	e.keepChannel(&ledger.FurtherChannel{Channel: *c, Leaf: e.by.leaf, Decision: e.by.decision})
 	return nil
 }
 
-// CheckConsent checks that every member of an additional channel is a member of the main channel and has signed its
-// consent with its governance key.
-func CheckConsent(main ledger.Hash, set *ledger.MemberSet, c *ledger.Channel) *reason.Error {
-	members := make([]*ledger.Member, len(c.Members))
-	for i, n := range c.Members {
-		at := slices.IndexFunc(set.Members, func(m ledger.Member) bool { return m.Number == n })
-		if at < 0 {
-			return reason.New(reason.ChannelMemberUnknown, "member %d", n)
+// checkConsent checks that every member of an additional channel is an active organisation that has consented.
+func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
+	for _, name := range c.Members {
+		if id, _ := s.organisationNamed(name); !s.active(id) {
+			return reason.New(reason.ChannelMemberUnknown, "%q", name)
 		}
-		members[i] = &set.Members[at]
 	}
-	msg := c.ConsentMessage(main)
-	for i, m := range members {
-		key, err := profile.ParseSPKI(m.Keys[ledger.KeyGovernance])
-		if err != nil || !key.VerifyCOSE(c.Consents[i].Alg, msg, c.Consents[i].Signature) {
-			return reason.New(reason.ChannelConsent, "member %d (%s)", m.Number, m.Name)
+	var signers []ledger.Hash
+	for _, consent := range c.Consents {
+		k := s.registry.signer(consent.Key)
+		if k == nil || !profile.VerifySPKI(k.SPKI, c.ConsentMessage(s.channel.Channel), consent.Signature) {
+			return reason.New(reason.ChannelConsent, "key %x is not registered, or its signature does not verify", consent.Key)
+		}
+		signers = append(signers, consent.Key)
+	}
+	for _, name := range c.Members {
+		id, _ := s.organisationNamed(name)
+		m := s.registry.newestSet().ByName(name)
+		if !s.enoughAdmins(id, signers) && (m == nil || !slices.Contains(signers, ledger.Sum(m.Keys[ledger.KeyGovernance]))) {
+			return reason.New(reason.ChannelConsent, "%q", name)
 		}
 	}
 	return nil

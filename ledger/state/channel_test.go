@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,7 +90,7 @@ func TestFurtherChannel(t *testing.T) {
 		"name":    func(c *ledger.Channel) { c.Name = "b2c" },
 		"id":      func(c *ledger.Channel) { c.ID[0] ^= 1 },
 		"genesis": func(c *ledger.Channel) { c.Genesis[0] ^= 1 },
-		"members": func(c *ledger.Channel) { c.Members = []uint64{1, 2, 4} },
+		"members": func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "ca-d"} },
 		"fewer":   func(c *ledger.Channel) { c.Members, c.Consents = c.Members[:2], c.Consents[:2] },
 	} {
 		other := *c
@@ -133,23 +134,23 @@ func TestFurtherChannelRefusals(t *testing.T) {
 		"a name that is taken":      {named, nil, reason.ChannelNameTaken},
 		"a channel that exists":     {good, func(c *ledger.Channel) { c.ID = taken.ID }, reason.ChannelKnown},
 		"a block that exists":       {good, func(c *ledger.Channel) { c.Genesis = taken.Genesis }, reason.ChannelKnown},
-		"a stranger":                {good, func(c *ledger.Channel) { c.Members = []uint64{1, 2, 9} }, reason.ChannelMemberUnknown},
-		"who did not consent":       {good, func(c *ledger.Channel) { c.Members = []uint64{1, 2, 4} }, reason.ChannelConsent},
+		"a stranger":                {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "nobody"} }, reason.ChannelMemberUnknown},
+		"who did not consent":       {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "ca-d"} }, reason.ChannelConsent},
 		"consent to another id":     {good, func(c *ledger.Channel) { c.ID[31] ^= 1 }, reason.ChannelConsent},
 		"consent to another name":   {good, func(c *ledger.Channel) { c.Name = "b2c" }, reason.ChannelConsent},
 		"consent among more":        {good, func(c *ledger.Channel) { c.Members, c.Consents = c.Members[:2], c.Consents[:2] }, reason.ChannelConsent},
-		"a consent of somebody's":   {good, func(c *ledger.Channel) { c.Consents[1] = c.Consents[0] }, reason.ChannelConsent},
+		"a consent of somebody's":   {good, func(c *ledger.Channel) { c.Consents[1].Signature = c.Consents[0].Signature }, reason.ChannelConsent},
 		"no members":                {good, func(c *ledger.Channel) { c.Members, c.Consents = nil, nil }, reason.BadBody},
-		"a consent short":           {good, func(c *ledger.Channel) { c.Consents = c.Consents[:2] }, reason.BadBody},
-		"members out of order":      {good, func(c *ledger.Channel) { c.Members = []uint64{2, 1, 3} }, reason.BadBody},
-		"a member twice":            {good, func(c *ledger.Channel) { c.Members = []uint64{1, 1, 3} }, reason.BadBody},
+		"a consent short":           {good, func(c *ledger.Channel) { c.Consents = c.Consents[:2] }, reason.ChannelConsent},
+		"consents out of order":     {good, func(c *ledger.Channel) { slices.Reverse(c.Consents) }, reason.BadBody},
+		"a member twice":            {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-a", "ca-c"} }, reason.BadBody},
 		"no name":                   {good, func(c *ledger.Channel) { c.Name = "B2B" }, reason.BadBody},
 		"no genesis":                {good, func(c *ledger.Channel) { c.Genesis = ledger.Hash{} }, reason.BadBody},
 		"nothing wrong, of course.": {good, nil, reason.Accepted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := *row.from
-			c.Members, c.Consents = append([]uint64{}, c.Members...), append([]ledger.Consent{}, c.Consents...)
+			c.Members, c.Consents = slices.Clone(c.Members), slices.Clone(c.Consents)
 			if row.spoil != nil {
 				row.spoil(&c)
 			}

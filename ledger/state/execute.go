@@ -272,6 +272,8 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 		no, err = val.appoint(tx, a, &leaf.Effects)
 	case *ledger.CallRightChange:
 		no, err = val.changeCallRight(tx, a, &leaf.Effects)
+	case *ledger.Import, *ledger.Relay:
+		no, err = val.crossing(tx, a)
 	case *ledger.Source:
 		no, err = val.source(tx, &leaf.Effects)
 	case *ledger.Manifest:
@@ -413,7 +415,7 @@ const maxSelfSigned = 16
 // signerKey returns the SPKI of a signer, or nil if the signer is not authenticated. These keys are authenticated:
 //
 //   - a registered key;
-//   - a member's block key, if the transaction only reports findings;
+//   - a member's block key, if the transaction only reports findings or relays proofs;
 //   - the key of a published certificate, if an operation carries its SPKI;
 //   - the key of a certificate that an operation publishes, if a registered CA issued it. If that check fails,
 //     signerKey returns the reason.

@@ -17,8 +17,8 @@ import (
 // cosignatures can still make a block final. Every epoch lists the suspended members, so that new trust policies leave
 // them out. At most f members are suspended at a time, so the remaining members always form a quorum.
 
-// reporter returns the SPKI of the member's block key with the given id, if the transaction contains only findings. A
-// node has no other key with which it could sign a transaction, and reporting evidence needs no authority. A missing
+// reporter returns the SPKI of the member's block key with the given id, if the transaction contains only findings and
+// relays. A node has no other key with which it could sign a transaction, and these need no authority. A missing
 // (nil) body is assumed to be a finding.
 func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
 	m, _ := s.registry.newestSet().ByBlockKey(id)
@@ -26,7 +26,7 @@ func (s *State) reporter(tx *ledger.Parsed, id ledger.Hash) []byte {
 		return nil
 	}
 	for _, body := range tx.Bodies {
-		if op, _, _ := ledger.ParseBody(body); body != nil && op != ledger.OpFinding {
+		if op, _, _ := ledger.ParseBody(body); body != nil && op != ledger.OpFinding && op != ledger.OpRelay {
 			return nil
 		}
 	}

@@ -156,6 +156,8 @@ func (f *folder) operation(l *ledger.OpLeaf, x *Examined, at uint64) error {
 		err = f.appoint(l, a)
 	case *ledger.CallRightChange:
 		err = f.changeCallRight(a)
+	case *ledger.Import, *ledger.Relay:
+		err = f.crossing(a)
 	case *ledger.Source:
 		err = f.source(a, &l.Effects)
 	case *ledger.Deploy:

@@ -118,7 +118,7 @@ func (g *genesis) bootstrap(c *ledger.Consortium) error {
 	if c.RuleVersion == 0 {
 		return fmt.Errorf("protocol versions begin with 1")
 	}
-	if c.Main != nil && *c.Main == (ledger.Hash{}) {
+	if c.Main != nil && *c.Main == (ledger.Hash{}) || c.Main == nil && (c.Private || c.MainSet != nil) {
 		return fmt.Errorf("an additional channel must name its main channel")
 	}
 	g.consortium, g.members = c, m

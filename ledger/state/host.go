@@ -150,6 +150,9 @@ func (h *host) Device(id [32]byte) *contract.Device {
 	if !h.Charge(contract.ReadWork) {
 		return nil
 	}
+	if d := h.imported(id, nil); d != nil {
+		return d
+	}
 	return h.st.device(id, h.identity(id), h.now())
 }
 
@@ -200,6 +203,10 @@ func (h *host) Certificate(der []byte) *contract.Device {
 		return nil
 	}
 	id, hash := ledger.Sum(cert.SPKI), ledger.Sum(der)
+	if d := h.imported(id, &hash); d != nil {
+		d.Good = d.Good && cert.NotBefore <= h.context.Time.Unix()
+		return d
+	}
 	if _, err := h.st.get(ledger.RecordUnprovenDER, hash[:], &id); h.failed(err) {
 		return nil
 	}

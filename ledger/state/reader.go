@@ -158,7 +158,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}
-	case *ledger.Call, *ledger.Appoint, *ledger.CallRightChange:
+	case *ledger.Call, *ledger.Appoint, *ledger.CallRightChange, *ledger.Import, *ledger.Relay:
 		if genesis {
 			return fmt.Errorf("genesis cannot call contracts or appoint keys")
 		}

@@ -53,6 +53,7 @@ func (f *folder) bootstrap(c *ledger.Consortium, at uint64) error {
 	}
 	ch := &f.st.channel
 	ch.Consortium, ch.Name, ch.Rules, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion, c.MemberSet, c.Main
+	ch.MainSet = c.MainSet
 	f.st.registry.addMemberSet(m)
 	f.addGovernance(m)
 	return nil

@@ -44,19 +44,22 @@ func (h *host) isBare(id ledger.Hash) bool {
 			return s.Kind == contract.BareKey
 		}
 	}
-	return h.st.registry.provenKey(id) == nil && h.identity(id) == nil
+	return h.st.registry.provenKey(id) == nil && h.identity(id) == nil && h.imported(id, nil) == nil
 }
 
 // signer describes the key of a detached signature on a call, or returns why it may not sign. Any bare key may sign,
 // because only the contract knows whose appointments count.
 func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.Error) {
-	if k := h.st.registry.provenKey(id); k != nil {
+	d := h.imported(id, nil) // It comes first, so that a thief cannot revive a revoked key by registering or publishing it here.
+	if k := h.st.registry.provenKey(id); k != nil && d == nil {
 		if h.st.usableService(id, k.Owner, h.now()) != nil {
 			return contract.Signer{}, reason.New(reason.NotASigner, "key %x is not a valid service key with the right call", id)
 		}
 		return contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.organisationName(k.Owner)}, h.checkCallRight(id, c)
 	}
-	d := h.st.device(id, h.identity(id), h.now())
+	if d == nil {
+		d = h.st.device(id, h.identity(id), h.now())
+	}
 	if d == nil {
 		return contract.Signer{Kind: contract.BareKey, KeyID: id}, nil
 	}
@@ -156,8 +159,12 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Mil
 	if err != nil {
 		return nil, nil, err
 	}
+	imported, err := s.raw(ledger.RecordImported, a.Key[:])
+	if err != nil {
+		return nil, nil, err
+	}
 	registered := s.registry.provenKey(a.Key)
-	role := ledger.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil}
+	role := ledger.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil && imported == nil}
 	switch {
 	case !s.active(a.Organisation):
 		return nil, reason.New(reason.OrganisationState, ""), nil

@@ -147,7 +147,7 @@ type Channel struct {
 	Name    string   `json:"name"`
 	ID      string   `json:"id"`      // hex
 	Genesis string   `json:"genesis"` // SHA-256 of its genesis block, hex
-	Members []uint64 `json:"members"` // by number
+	Members []string `json:"members"`
 }
 
 // describeRegistration returns the name of an operation and the object that it registers under id.
@@ -169,6 +169,10 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.CA = "ca", describeCA(a)
 	case *ledger.Deploy:
 		kind, r.Deployment = "deploy", DescribeDeployment(a)
+	case *ledger.Import:
+		kind = "import"
+	case *ledger.Relay:
+		kind = "relay"
 	case *ledger.Source:
 		kind, r.Source = "source", describeSource(a)
 	case *ledger.Appoint:
@@ -203,7 +207,7 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.Withdrawal = "withdraw", &Withdrawal{Proposal: a.Proposal}
 	case *ledger.Channel:
 		kind, r.Channel = "channel", &Channel{Name: a.Name, ID: hex.EncodeToString(a.ID[:]), Genesis: hex.EncodeToString(a.Genesis[:]),
-			Members: append([]uint64{}, a.Members...)}
+			Members: a.Members}
 	}
 	return kind, r
 }

@@ -69,5 +69,21 @@ func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err
 	if world.Client, err = client.New(client.Config{Nodes: world.Nodes, Policy: policy, Now: world.Now}); err != nil {
 		return err
 	}
+	world.NewChannel = func(ctx context.Context, name string, genesis []byte) (*scenarios.Consortium, error) {
+		channel := &scenarios.Consortium{Dir: filepath.Join(tmp, name), Main: world}
+		private, err := devnet.CreateChannel(ctx, world.Client, world.Dir, channel.Dir, genesis, world.Now)
+		if err != nil {
+			return nil, err
+		}
+		started, err := private.Start(ctx, "127.0.0.1:0")
+		if members, channel.Nodes = append(members, started...), devnet.URLs(started); err != nil {
+			return nil, err
+		}
+		keys, err := channel.Keys(started[0].Name, "service.key")
+		if err == nil {
+			channel.Client, err = client.New(client.Config{Nodes: channel.Nodes, Channel: name, Policy: private.Set.Policy(0), Reader: keys[0], Now: world.Now})
+		}
+		return channel, err
+	}
 	return scenarios.Play(ctx, world, out, story)
 }

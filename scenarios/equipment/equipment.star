@@ -1,12 +1,13 @@
 """Records an operator's equipment and its inspections, and rates each province.
 
 The operator appoints all signers: a "manager" and an "inspector" with a province as the scope, a "sensor" device with a
-site as the scope, and "terminal" devices. Positions are in millionths of a degree.
+site as the scope, and "terminal" devices with a province or no scope. Headquarters, by default the operator itself,
+appoints each "supervisor", who corrects false records. Positions are in millionths of a degree.
 """
 
 load("lib.star", "HOUR", "MISSING_ROLE", "basis_points", "contains", "date", "div_round", "month_interval", "require_role", "signers_with")
 
-PARAMETERS = parameters(operator = str)
+PARAMETERS = parameters(operator = str, headquarters = optional(str))
 
 UNKNOWN = 1
 INVALID = 2
@@ -18,6 +19,7 @@ BAD_MOVE = 7
 NOT_RACKED = 8
 WRONG_TEMPLATE = 9
 ALREADY_CLOSED = 10
+NOTHING_TO_CORRECT = 11
 
 MOVES = {
     "purchased": ["stocked", "removed"],
@@ -33,6 +35,16 @@ def record(kind, id):
 
 def require_manager(province):
     require_role("manager", scope = province, by = PARAMETERS.operator)
+
+def in_province(name, by, province):
+    """Returns the signers that have a role for a province, or for all provinces."""
+    return signers_with(name, scope = province, by = by) + signers_with(name, scope = "", by = by)
+
+def supervised(asset):
+    a = record("asset", asset)
+    by = PARAMETERS.headquarters or PARAMETERS.operator
+    require(in_province("supervisor", by, a["province"]), MISSING_ROLE, "no supervisor of this province has signed")
+    return a
 
 def require_name(name):
     require(name and "/" not in name, INVALID, "a name cannot be empty or contain a slash")
@@ -95,6 +107,11 @@ def asset(id, site, type, vendor, model, name = "", certificate = None):
     if certificate != None:
         device = pki.certificate(certificate)
         require(device and device.good, INVALID, "the certificate is not published and in good standing")
+        key = "device/" + device.id.hex()
+        holder = state.get("asset/" + state.get(key, id), a)
+        taken = holder["id"] != id and holder["device"] == device.id and holder["state"] != "removed"
+        require(not taken, INVALID, "the certificate belongs to another asset")
+        state.put(key, id)
         a["device"] = device.id
     described = {"site": site, "vendor": vendor, "model": model, "name": name}
     a.update(described)
@@ -105,6 +122,7 @@ def template(province, name, types, fields):
     """Publishes the next version of a template and returns its number. A field is required; min and max are inclusive."""
     require_manager(province)
     require_name(name)
+    require(all([f["min"] <= f["max"] for f in fields if "min" in f and "max" in f]), INVALID, "a field's range is empty")
     covers = {t: n for t, n in state.get("covers/" + province, {}).items() if n != name}
     for t in types:
         require(covers.setdefault(t, name) == name, INVALID, "another template covers " + t)
@@ -144,13 +162,15 @@ def witnesses(a):
             return [s.key]
     persons = [s.key for s in signers_with("inspector", scope = a["province"], by = by) if s.kind == "key"]
     require(persons, NOT_AN_INSPECTOR, "neither an inspector of this province nor the site's sensor has signed")
-    terminals = [s.key for s in signers_with("terminal", by = by) if s.device]
+    terminals = [s.key for s in in_province("terminal", by, a["province"]) if s.device]
     require(terminals, NO_TERMINAL, "the inspector's terminal has not signed")
     return [persons[0], terminals[0]]
 
 def out_of_range(fields, values):
     """Returns the names of the fields whose values are out of range."""
     require(type(values) == "dict", INVALID, "the values must be a record")
+    known = [field["name"] for field in fields]
+    require(all([name in known for name in values]), INVALID, "the report has a value that the template does not name")
     names = []
     for field in fields:
         value = values.get(field["name"])
@@ -160,6 +180,10 @@ def out_of_range(fields, values):
             if value < field.get("min", value) or value > field.get("max", value):
                 names.append(field["name"])
     return names
+
+def inspection_totals(a, cosigned, paid, n):
+    changes = {"first %d %d %s" % (first, end, a["type"]): n for first, end in paid}
+    return dict(changes, inspections = n, cosigned = n * int(cosigned))
 
 def inspect(asset, version, lat, lon, values, seal = None):
     """Records an inspection by the current version of the asset's template. The seal commits to photos, tracks and notes.
@@ -180,20 +204,18 @@ def inspect(asset, version, lat, lon, values, seal = None):
 
     # For a period that starts in one of the owed months, this is the first inspection of an asset that was racked.
     month = month_number(now())
-    changes = {"inspections": 1, "cosigned": int(cosigned)}
-    for first, end in a["owed"]:
-        if first <= month:
-            changes["first %d %d %s" % (first, end or month + 1, a["type"])] = 1
+    paid = [[first, end or month + 1] for first, end in a["owed"] if first <= month]
+    changes = inspection_totals(a, cosigned, paid, 1)
     a["owed"] = [[month + 1, None]]
     add_totals("work", a["province"], month, changes)
     number = open_fault(a, wrong, None) if wrong else None
-    log(a, {"event": "inspected", "by": by, "version": version, "at": [lat, lon], "values": values, "seal": seal, "cosigned": cosigned, "fault": number})
+    log(a, {"event": "inspected", "by": by, "version": version, "at": [lat, lon], "values": values, "seal": seal, "cosigned": cosigned, "fault": number, "paid": paid})
     return number
 
 def open_fault(a, fields, seal):
     a["faults"] += 1
     number = a["faults"]
-    state.put("fault/%s/%d" % (a["id"], number), {"asset": a["id"], "number": number, "fields": fields, "seal": seal, "opened": now(), "closed": None})
+    state.put("fault/%s/%d" % (a["id"], number), {"asset": a["id"], "number": number, "fields": fields, "seal": seal, "opened": now(), "closed": None, "dismissed": False})
     add_totals("work", a["province"], month_number(now()), {"faults": 1})
     emit("fault", asset = a["id"], number = number)
     return number
@@ -211,12 +233,42 @@ def close(asset, number):
     a = record("asset", asset)
     require_manager(a["province"])
     f = record("fault", "%s/%d" % (asset, number))
-    require(f["closed"] == None, ALREADY_CLOSED, "the fault is closed")
+    require(f["closed"] == None and not f["dismissed"], ALREADY_CLOSED, "the fault is closed or dismissed")
     f["closed"] = now()
     state.put("fault/%s/%d" % (asset, number), f)
     add_totals("work", a["province"], month_number(f["opened"]), {"closed": 1, "repair": now() - f["opened"]})
     log(a, {"event": "closed", "fault": number})
     emit("closed", asset = asset, number = number)
+
+def annul(asset, entry):
+    """Takes a false inspection out of the indicators. The entry is its position in the asset's history, counted from 1."""
+    a = supervised(asset)
+    key = "history/%s/%08d" % (asset, entry)
+    e = state.get(key, {})
+    require(e.get("event") == "inspected" and not e.get("annulled"), NOTHING_TO_CORRECT, "that entry is not an inspection that counts")
+    state.put(key, dict(e, annulled = True))
+    add_totals("work", a["province"], month_number(e["time"]), inspection_totals(a, e["cosigned"], e["paid"], -1))
+    a["owed"] = e["paid"] + a["owed"]
+    log(a, {"event": "annulled", "entry": entry})
+
+def correct_fault(asset, number, dismiss):
+    a = supervised(asset)
+    f = record("fault", "%s/%d" % (asset, number))
+    require(not f["dismissed"] and (dismiss or f["closed"] != None), NOTHING_TO_CORRECT, "the fault is dismissed or still open")
+    changes = {"faults": -int(dismiss)}
+    if f["closed"] != None:
+        changes.update(closed = -1, repair = f["opened"] - f["closed"])
+    add_totals("work", a["province"], month_number(f["opened"]), changes)
+    state.put("fault/%s/%d" % (asset, number), dict(f, closed = None, dismissed = dismiss))
+    log(a, {"event": "dismissed" if dismiss else "reopened", "fault": number})
+
+def reopen(asset, number):
+    """Reopens a fault that was closed without a repair."""
+    correct_fault(asset, number, False)
+
+def dismiss(asset, number):
+    """Takes a false fault out of the indicators."""
+    correct_fault(asset, number, True)
 
 def records(kind):
     """Lists every "site", "asset", "template" or "fault"."""
@@ -271,6 +323,9 @@ command(move, asset = str, to = str)
 command(inspect, asset = str, version = int, lat = int, lon = int, values = any, seal = bytes)
 command(fault, asset = str, seal = bytes)
 command(close, asset = str, number = int)
+command(annul, asset = str, entry = int)
+command(reopen, asset = str, number = int)
+command(dismiss, asset = str, number = int)
 query(record, kind = str, id = str)
 paged_query(records, kind = str)
 paged_query(history, asset = str)
@@ -302,8 +357,11 @@ def test_refusals(t):
     t.refused(NOT_AN_INSPECTOR, "inspect", t.bare_key("rival", role = "inspector", scope = "North"), terminal, REPORT)
     t.refused(NOT_AN_INSPECTOR, "inspect", t.device("op", role = "sensor", scope = "valley"), REPORT)
     t.refused(NO_TERMINAL, "inspect", inspector, REPORT)
+    t.refused(NO_TERMINAL, "inspect", inspector, t.device("op", role = "terminal", scope = "South"), REPORT)
+    t.refused(INVALID, "inspect", inspector, terminal, dict(REPORT, values = {"celsius": 40, "volts": 999}))
+    t.refused(INVALID, "template", manager, province = "North", name = "x", types = [], fields = [{"name": "v", "min": 2, "max": 1}])
     t.refused(OUTSIDE_SITE, "inspect", inspector, terminal, dict(REPORT, lat = 20))
-    t.refused(MISSING_FIELD, "inspect", inspector, terminal, dict(REPORT, values = {"volts": 48}))
+    t.refused(MISSING_FIELD, "inspect", inspector, terminal, dict(REPORT, values = {}))
     t.refused(WRONG_TEMPLATE, "inspect", inspector, terminal, dict(REPORT, version = 2))
     t.refused(MISSING_ROLE, "move", t.service_key("op", role = "manager", scope = "South"), asset = "r1", to = "repair")
     t.call("move", manager, asset = "r1", to = "removed")
@@ -325,6 +383,32 @@ def test_faults(t):
     t.refused(ALREADY_CLOSED, "close", manager, asset = "r1", number = 1)
     got = t.query("indicators", province = "North", month = "2030-02")
     t.equal([got["faults"], got["closed_rate"], got["mean_repair"]], [2, 5000, 1000 * HOUR])
+
+def test_supervisor_corrects_lies(t):
+    manager, inspector, terminal = prepare(t)
+    supervisor = t.bare_key("op", role = "supervisor")
+
+    def rated():
+        got = t.query("indicators", province = "North", month = "2030-02")
+        return [got[name] for name in ["inspected", "inspections", "faults", "closed", "mean_repair"]]
+
+    t.call("inspect", inspector, terminal, dict(REPORT, values = {"celsius": 99}))
+    t.refused(NOTHING_TO_CORRECT, "reopen", supervisor, asset = "r1", number = 1)
+    t.advance(HOUR)
+    t.call("close", manager, asset = "r1", number = 1)
+    t.equal(rated(), [1, 1, 1, 1, HOUR])
+    for other in [manager, t.bare_key("op", role = "supervisor", scope = "South"), t.bare_key("rival", role = "supervisor")]:
+        t.refused(MISSING_ROLE, "dismiss", other, asset = "r1", number = 1)
+    t.call("reopen", supervisor, asset = "r1", number = 1)
+    t.equal(rated(), [1, 1, 1, 0, 0])
+    t.call("dismiss", supervisor, asset = "r1", number = 1)
+    t.refused(NOTHING_TO_CORRECT, "dismiss", supervisor, asset = "r1", number = 1)
+    t.refused(ALREADY_CLOSED, "close", manager, asset = "r1", number = 1)
+    t.call("annul", supervisor, asset = "r1", entry = 4)
+    t.refused(NOTHING_TO_CORRECT, "annul", supervisor, asset = "r1", entry = 4)
+    t.equal(rated(), [0, 0, 0, 0, 0])
+    t.call("inspect", inspector, terminal, REPORT)
+    t.equal(rated(), [1, 1, 0, 0, 0])
 
 def test_coverage_counts_each_due_asset_once(t):
     manager, inspector, terminal = prepare(t)

@@ -34,7 +34,11 @@ func generate(sites int) []byte {
 // prepare deploys the contract, imports an export, and gives the province its boxes and its template. It returns all
 // devices, and those that the template covers.
 func prepare(s *scenarios.Stage, export []byte) (all, covered []Device) {
-	s.Deploy(name, source, scenarios.Args{"operator": "op-one"})
+	return prepareProvince(s, "op-one", province, export)
+}
+
+func prepareProvince(s *scenarios.Stage, company, province string, export []byte) (all, covered []Device) {
+	s.Deploy(name, source, scenarios.Args{"operator": company, "headquarters": headquarters})
 	all, err := ParseNetBox(export)
 	s.Check(err)
 	types := []string{"Router", "Access Switch"}
@@ -44,7 +48,7 @@ func prepare(s *scenarios.Stage, export []byte) (all, covered []Device) {
 	managed := map[string]bool{}
 	for _, d := range all {
 		if !managed[d.Province] {
-			s.Appoint("op-one", name, "manager", d.Province, s.ServiceKey("op-one"))
+			s.Appoint(company, name, "manager", d.Province, s.ServiceKey(company))
 			managed[d.Province] = true
 		}
 		if d.Province == province && slices.Contains(types, d.Type) {
@@ -52,9 +56,9 @@ func prepare(s *scenarios.Stage, export []byte) (all, covered []Device) {
 			calls = append(calls, call("site", scenarios.Args{"id": d.Site, "province": province, "box": box}))
 		}
 	}
-	_, err = Import(s.Ctx, s.Ledger("op-one"), all)
+	_, err = Import(s.Ctx, s.Ledger(company), all)
 	s.Check(err)
-	s.Submit("op-one", calls...)
+	s.Submit(company, calls...)
 	return all, covered
 }
 
@@ -63,7 +67,12 @@ func inspection(d Device, celsius int, signers ...crypto.Signer) scenarios.Call 
 		"values": scenarios.Args{"celsius": celsius}}, signers...)
 }
 
-func story(s *scenarios.Stage) { play(s, generate(7)) }
+func story(s *scenarios.Stage) {
+	play(s, generate(7))
+	if main, real := s.World.(*scenarios.Consortium); real {
+		provinces(s, main)
+	}
+}
 
 // play plays the worked example on an export that has 14 routers and switches in the province.
 func play(s *scenarios.Stage, export []byte) {

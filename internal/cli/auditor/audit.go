@@ -82,6 +82,7 @@ With --once the command runs one round and prints the report. The exit code is 0
 			return a.follow(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
+	a.ReaderFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&a.cfg.Dir, "dir", "", "directory for the copy of the log; created if it does not exist")
 	f.StringSliceVar(&a.Nodes, "node", nil, "URL of a node, which is not trusted; repeat it for every member")
@@ -112,8 +113,13 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 		return input.Usage(errors.New("--max-age, --max-lag and --interval must be greater than zero"))
 	}
 	a.cfg.Now, a.cfg.Random, a.cfg.Log = time.Now, rand.Reader, slog.New(slog.NewTextHandler(warn, nil))
+	reader, err := a.ReaderKey()
+	if err != nil {
+		return err
+	}
+	a.cfg.Reader = reader
 	keeper, err := trustpolicy.Open(trustpolicy.Config{File: a.Policy, Copy: filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
-		Client: client.Config{Nodes: a.Nodes}, CountSuspended: true,
+		Client: client.Config{Nodes: a.Nodes, Reader: reader}, CountSuspended: true,
 		Log: slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return err

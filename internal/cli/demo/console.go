@@ -16,7 +16,7 @@ func (d *demo) listRevoked() (string, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, time.Minute)
 	defer cancel()
 	for {
-		data, _, err := cli.FetchPage(ctx, d.members[0].URL, console.InventoryPath(d.client.Name())+"?status=revoked", 1<<20)
+		data, _, err := cli.FetchPage(ctx, d.client.HTTP(), d.members[0].URL, console.InventoryPath(d.client.Name())+"?status=revoked", 1<<20)
 		if err != nil {
 			return "", fmt.Errorf("waiting for the console to list the revoked device: %w", err)
 		}

@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -66,7 +65,7 @@ The command prints one page. If there are more, it prints the value of --before 
 		for _, name := range []string{"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit", "before"} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
-		page, err := fetchInventory(cmd.Context(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
+		page, err := fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
 		if err != nil {
 			return err
 		}
@@ -79,10 +78,10 @@ The command prints one page. If there are more, it prints the value of --before 
 }
 
 // fetchInventory returns the answer of the first node that has one.
-func fetchInventory(ctx context.Context, nodes []string, path string) (*console.Inventory, error) {
+func fetchInventory(ctx context.Context, h *http.Client, nodes []string, path string) (*console.Inventory, error) {
 	var errs []error
 	for a := range failover.Ask(ctx, failover.New(len(nodes), 0), 0, func(ctx context.Context, node int) (*console.Inventory, error) {
-		return inventoryAt(ctx, strings.TrimRight(nodes[node], "/")+path)
+		return inventoryAt(ctx, h, strings.TrimRight(nodes[node], "/")+path)
 	}) {
 		if a.Err == nil {
 			return a.Value, nil
@@ -95,14 +94,14 @@ func fetchInventory(ctx context.Context, nodes []string, path string) (*console.
 	return nil, errors.Join(errs...)
 }
 
-func inventoryAt(ctx context.Context, address string) (*console.Inventory, error) {
+func inventoryAt(ctx context.Context, h *http.Client, address string) (*console.Inventory, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := outbound.Named().Do(req)
+	resp, err := h.Do(req)
 	if err != nil {
 		return nil, err
 	}

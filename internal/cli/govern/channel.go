@@ -19,14 +19,13 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 func newChannel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "channel",
 		Short: "Create and join additional channels",
-		Long: `An additional channel is a separate ledger for some of the consortium's members, with its own organisations, rules and
+		Long: `An additional channel is a separate ledger for some of the consortium's organisations, with its own organisations, rules and
 log. The members of the main channel vote to create it. Members outside it learn only its name, id and members, and store
 none of its data. See docs/guides/member/channels.md.
 
@@ -37,13 +36,16 @@ To create a channel, run these commands in order:
   create    one member combines the signatures into a genesis block
   propose   one member proposes the channel, and the main channel's members vote
   announce  any member records on the main channel that the channel exists
-  join      each member of the channel adds it to its node`,
+  join      each member of the channel adds it to its node
+
+A private channel serves only the readers that it lists, and any organisations can run it. Each member generates keys with
+quorate bootstrap keys first, and runs configure in place of join.`,
 		Example: "  quorate channel list --node http://127.0.0.1:8440 --policy q/policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newChannelDraft(), newChannelSign(), newChannelCreate(), newChannelPropose(), newChannelAnnounce(), newChannelJoin(),
-		newChannelList(), newChannelProof())
+		newChannelList(), newChannelProof(), newChannelConfigure(), newChannelReaders(), newChannelConsole(), newChannelImport(), newChannelDevices())
 	return cmd
 }
 
@@ -117,10 +119,11 @@ func newChannelDraft() *cobra.Command {
 		Long: `Validate the genesis file of an additional channel, and write a draft for the channel's members to sign. The genesis
 file (docs/guides/member/genesis.md) must have the main channel's consortium name and a new channel name.
 
-The channel's members must be members of the main channel, and they keep the same keys. If the main channel's members
-have changed since its genesis block, give --node and --policy to verify the current ones.
+The members of a private channel are any organisations of the main channel, with new keys from quorate bootstrap keys.
+Those of another channel must be members of the main channel, and keep their keys. If the main channel's members have
+changed since its genesis block, give --node and --policy to verify the current ones.
 
-DIR/NAME holds the public admin keys that each organisation sent: admin-1.pub, admin-2.pub and so on. The command
+DIR/NAME holds the public keys that each organisation sent, such as admin-1.pub and admin-2.pub. The command
 generates no keys. Each organisation registers its line keys and service keys once the channel runs.`,
 		Example: `  quorate channel draft --main q/genesis.block --genesis b2b.json --keys public --out b2b.draft
   quorate channel draft --main q/genesis.block --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json --keys public --out b2b.draft`,
@@ -167,6 +170,7 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 	cli.PrintLine(w, "id           %x", d.ID())
 	if d.Main != (ledger.Hash{}) {
 		cli.PrintLine(w, "created by   channel %x", d.Main)
+		cli.PrintLine(w, "readers      %s", map[bool]string{true: "only its organisations (private)", false: "anybody who reaches a node"}[d.Consortium().Private])
 	}
 	cli.PrintLine(w, "fingerprint  %x", set.Fingerprint())
 	for _, m := range set.Members {
@@ -208,39 +212,46 @@ func printDraft(w io.Writer, d *ledger.ChannelDraft, file string) (object, error
 		"fingerprint": fmt.Sprintf("%x", set.Fingerprint()), "quorum": set.Quorum, "keys": all, "summary": summary.String()}, nil
 }
 
-// readDraft reads a draft and checks that its members have the same numbers, names and keys on the main channel. It also
-// returns the main channel's member set.
-func readDraft(path string, main *mainChannel) (*ledger.ChannelDraft, *ledger.MemberSet, error) {
+// readDraft reads a draft and checks that it names the main channel's members. Unless the channel is private, its own
+// members must have the same numbers, names and keys there.
+func readDraft(path string, main *mainChannel) (*ledger.ChannelDraft, error) {
 	first, err := main.read()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	set := first.Set
 	d, err := bootstrap.ParseDraft(path)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if d.Main == (ledger.Hash{}) {
-		return nil, nil, input.Usage(fmt.Errorf("%s is the draft of a consortium, not of an additional channel; see quorate bootstrap --help", path))
+		return nil, input.Usage(fmt.Errorf("%s is the draft of a consortium, not of an additional channel; see quorate bootstrap --help", path))
 	}
 	if d.Main != first.ID {
-		return nil, nil, input.Usage(fmt.Errorf("%s was drafted for main channel %x, but --main is channel %x", path, d.Main, first.ID))
+		return nil, input.Usage(fmt.Errorf("%s was drafted for main channel %x, but --main is channel %x", path, d.Main, first.ID))
 	}
 	if err := server.Within(d.Members(), set); err != nil {
-		return nil, nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	if named := d.Consortium().MainSet; named == nil || *named != ledger.Sum(ledger.Encode(set)) {
+		return nil, input.Usage(fmt.Errorf("%s does not name member set %d of the main channel; "+
+			"if the members have changed, pass --node and --policy, or ask for a new draft", path, set.Number))
+	}
+	if d.Consortium().Private {
+		return d, nil
 	}
 	for _, m := range d.Members().Members {
 		i := slices.IndexFunc(set.Members, func(x ledger.Member) bool { return x.Number == m.Number && x.Name == m.Name })
 		if i < 0 {
-			return nil, nil, input.Usage(fmt.Errorf("%s: the main channel has no member %d %s", path, m.Number, m.Name))
+			return nil, input.Usage(fmt.Errorf("%s: the main channel has no member %d %s", path, m.Number, m.Name))
 		}
 		for purpose, spki := range m.Keys {
 			if string(spki) != string(set.Members[i].Keys[purpose]) {
-				return nil, nil, input.Usage(fmt.Errorf("%s: %s of %s differs from its key on the main channel", path, bootstrap.MemberKeys[purpose], m.Name))
+				return nil, input.Usage(fmt.Errorf("%s: %s of %s differs from its key on the main channel", path, bootstrap.MemberKeys[purpose], m.Name))
 			}
 		}
 	}
-	return d, set, nil
+	return d, nil
 }
 
 // OwnKeysHelp describes the flag that names a signer's own keys.
@@ -249,9 +260,9 @@ const OwnKeysHelp = "directory of the member's own keys, of which the public hal
 func newChannelSign() *cobra.Command {
 	var main mainChannel
 	var path, signer, out string
-	var keys []string
+	var keys, admins []string
 	cmd := &cobra.Command{
-		Use:   "sign --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --signer GOVERNANCE.KEY [--keys DIR]... --out FILE [--json]",
+		Use:   "sign --main GENESIS.BLOCK [--node URL --policy FILE] --draft FILE --signer GOVERNANCE.KEY [--admin KEY]... [--keys DIR]... --out FILE [--json]",
 		Short: "Agree to be a member of an additional channel",
 		Long: `Sign a draft with a member's governance key, and print the draft with every key in it. Check the output, and then send
 the signature file to the member that wrote the draft. The file contains a signature on the genesis transaction and the
@@ -259,6 +270,10 @@ member's consent for the main channel.
 
 The command refuses to sign unless you hold every admin key that the draft gives to your organisation. It looks for
 admin-1.pub, admin-2.pub and so on next to the governance key and in each --keys directory.
+
+For a private channel, the governance key is the new one, and the same goes for your node keys. Your organisation consents
+with its admin keys of the main channel, so pass as many --admin as it requires. To keep those keys apart, sign once for
+each, and send all the files.
 
 If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.`,
 		Example: "  quorate channel sign --main q/genesis.block --draft b2b.draft --signer q/orgs/ca-a/governance.key --out ca-a.sig",
@@ -268,7 +283,7 @@ If the main channel's members have changed since its genesis block, give --node 
 		if err := cli.Needs(map[string]string{"draft": path, "main": main.genesis, "signer": signer, "out": out}); err != nil {
 			return nil, err
 		}
-		d, _, err := readDraft(path, &main)
+		d, err := readDraft(path, &main)
 		if err != nil {
 			return nil, err
 		}
@@ -283,7 +298,17 @@ If the main channel's members have changed since its genesis block, give --node 
 		if err := bootstrap.OwnKeysOf(signer, keys...).CheckDraft(d, d.Members().ByNumber(number).Name); err != nil {
 			return nil, err
 		}
-		sig, err := d.Sign(key)
+		if d.Consortium().Private {
+			if err := cmp.Or(cli.Needs(map[string]string{"admin": cmp.Or(admins...)}),
+				bootstrap.OwnKeysOf(signer, keys...).CheckMember(d.Members().ByNumber(number))); err != nil {
+				return nil, err
+			}
+		}
+		consenting, err := input.ReadSigners(admins)
+		if err != nil {
+			return nil, err
+		}
+		sig, err := d.Sign(key, consenting...)
 		if err != nil {
 			return nil, err
 		}
@@ -296,6 +321,7 @@ If the main channel's members have changed since its genesis block, give --node 
 	cmd.Flags().StringVar(&path, "draft", "", "file from quorate channel draft")
 	cmd.Flags().StringVar(&signer, "signer", "", "governance key file of a member of the channel")
 	cmd.Flags().StringArrayVar(&keys, "keys", nil, OwnKeysHelp)
+	cmd.Flags().StringArrayVar(&admins, "admin", nil, "an admin key of the organisation on the main channel; may be repeated")
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cmd
 }
@@ -308,7 +334,7 @@ func newChannelCreate() *cobra.Command {
 		Short: "Build a channel's genesis block from its members' signatures",
 		Long: `Build and validate the genesis block of a draft that all of the channel's members have signed. DIR receives:
 
-  genesis.block  for quorate channel join; give it only to the channel's members
+  genesis.block  for quorate channel join or configure; give it only to the channel's members
   proposal       for quorate channel propose
   policy         the channel's trust policy
 
@@ -320,11 +346,11 @@ If the main channel's members have changed since its genesis block, give --node 
 		if err := cli.Needs(map[string]string{"draft": path, "main": main.genesis, "block-key": block, "out": out}); err != nil {
 			return nil, err
 		}
-		d, set, err := readDraft(path, &main)
+		d, err := readDraft(path, &main)
 		if err != nil {
 			return nil, err
 		}
-		raw, c, err := buildGenesis(d, set, block, files)
+		raw, c, err := bootstrap.GenesisOf(d, block, files)
 		if err != nil {
 			return nil, input.Usage(err)
 		}
@@ -345,17 +371,4 @@ If the main channel's members have changed since its genesis block, give --node 
 	cmd.Flags().StringVar(&block, "block-key", "", "block key file of a member of the channel")
 	cmd.Flags().StringVar(&out, "out", "", "directory to write to; created if it is missing")
 	return cmd
-}
-
-// buildGenesis returns the genesis block and the main channel's operation for a draft, given the path of a block key
-// and the members' signature files.
-func buildGenesis(d *ledger.ChannelDraft, main *ledger.MemberSet, block string, files []string) ([]byte, *ledger.Channel, error) {
-	raw, c, err := bootstrap.GenesisOf(d, block, files)
-	if err != nil {
-		return nil, nil, err
-	}
-	if no := state.CheckConsent(d.Main, main, c); no != nil {
-		return nil, nil, no
-	}
-	return raw, c, nil
 }

@@ -2,6 +2,7 @@ package govern
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -107,17 +108,14 @@ announced it. Until then it is unverified. The node reports, unverified, that th
 		if err != nil {
 			return nil, err
 		}
-		if err := s.loadMembers(); err != nil {
-			return nil, err
-		}
 		table, rows := cli.NewTable("NAME", "ID", "MEMBERS", "VERIFIED"), []object{}
 		for _, f := range all {
 			id, verified := fmt.Sprintf("%x", f.ID), "no, not announced"
-			row := object{"name": f.Name, "channel": id, "members": s.members(f.Members), "verified": f.Proved}
+			row := object{"name": f.Name, "channel": id, "members": f.Members, "verified": f.Proved}
 			if f.Proved {
 				verified, row["leaf"] = fmt.Sprintf("at log index %d", f.Restated), f.Restated
 			}
-			table.Add(f.Name, id, s.memberList(f.Members), verified)
+			table.Add(f.Name, id, strings.Join(f.Members, ", "), verified)
 			rows = append(rows, row)
 		}
 		if len(rows) == 0 {

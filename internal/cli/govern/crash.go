@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -58,7 +59,7 @@ func (f *refuseFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	set, channel, err := s.Client.Members(s.Ctx)
+	set, _, err := s.Client.Members(s.Ctx)
 	if err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func (f *refuseFlags) run(cmd *cobra.Command) error {
 	}
 	halt := &f.named
 	if halt.Block == "" {
-		if halt, err = offer.CommonHalt(f.reports(cmd, channel.Name)); err != nil {
+		if halt, err = offer.CommonHalt(f.reports(cmd, s.Client)); err != nil {
 			return err
 		}
 	}
@@ -108,9 +109,9 @@ func (f *refuseFlags) chooseSigners(s *signing.Session, set *ledger.MemberSet) e
 }
 
 // reports returns the health reports of the nodes that answer, and warns about the others.
-func (f *refuseFlags) reports(cmd *cobra.Command, channel string) (out []wire.Health) {
+func (f *refuseFlags) reports(cmd *cobra.Command, c *client.Client) (out []wire.Health) {
 	for _, at := range f.Nodes {
-		page, err := cli.FetchHealth(cmd.Context(), at, "/"+url.PathEscape(channel))
+		page, err := cli.FetchHealth(cmd.Context(), c.HTTP(), at, "/"+url.PathEscape(c.Name()))
 		if err != nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "! %v; ask that member whether its node has executed the block", err)
 			continue

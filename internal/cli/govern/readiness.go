@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -32,7 +33,7 @@ func (s *session) ready(version uint64) (*readiness, error) {
 	}
 	r := &readiness{version: version, set: set, err: errors.New("no node was asked")}
 	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0), 0, func(ctx context.Context, node int) (map[string]uint64, error) {
-		return reportedBuilds(ctx, s.nodes[node], channel.Name)
+		return reportedBuilds(ctx, s.client, s.nodes[node], channel.Name)
 	}) {
 		if r.builds, r.err = a.Value, a.Err; r.err == nil {
 			break
@@ -41,8 +42,8 @@ func (s *session) ready(version uint64) (*readiness, error) {
 	return r, nil
 }
 
-func reportedBuilds(ctx context.Context, at, channel string) (map[string]uint64, error) {
-	h, err := cli.FetchHealth(ctx, at, "/"+url.PathEscape(channel)) // An unhealthy node answers too, and its build may be the cause.
+func reportedBuilds(ctx context.Context, c *client.Client, at, channel string) (map[string]uint64, error) {
+	h, err := cli.FetchHealth(ctx, c.HTTP(), at, "/"+url.PathEscape(channel)) // An unhealthy node answers too, and its build may be the cause.
 	if err != nil {
 		return nil, err
 	}

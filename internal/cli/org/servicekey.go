@@ -27,11 +27,12 @@ func newServiceKey() *cobra.Command {
 organisation's admins register it with some of these rights:
 
   upload    upload a batch that a line key signed
-  accept    accept the transfer of a device
+  accept    accept the transfer of a device, or import one from the main channel
   activate  activate a device that the organisation holds
   issue     publish operator certificates, and revoke those that it published
   call      submit and cosign calls of the contracts that the admins name for it
-  appoint   appoint bare keys to roles in those contracts, and withdraw bare keys in any contract`,
+  appoint   appoint bare keys to roles in those contracts, and withdraw bare keys in any contract
+  read      read a private channel`,
 		Example: "  quorate service-key list",
 	}, newServiceKeyRegister(), newServiceKeyList(), newServiceKeyUpdate(), newServiceKeyRevoke())
 }
@@ -70,7 +71,7 @@ standard contracts for those roles, and the role "identity" in the identity cont
 		},
 	}
 	f.add(cmd, 1_000_000, 100_000_000)
-	cmd.Flags().StringSliceVar(&rights, "right", nil, "upload, accept, activate, issue, call or appoint; may be repeated")
+	cmd.Flags().StringSliceVar(&rights, "right", nil, "upload, accept, activate, issue, call, appoint or read; may be repeated")
 	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
 	return cmd
 }
@@ -88,7 +89,7 @@ func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64)
 	for _, name := range rights {
 		bit, ok := ledger.RightByName(name)
 		if !ok || bit == ledger.RightPublish || bit == ledger.RightSuspend {
-			return fmt.Errorf("--right %q: use upload, accept, activate, issue, call or appoint", name)
+			return fmt.Errorf("--right %q: use upload, accept, activate, issue, call, appoint or read", name)
 		}
 		key.Rights |= bit
 	}

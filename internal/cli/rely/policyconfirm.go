@@ -160,6 +160,7 @@ quorum of the set has cosigned the log. It overwrites an existing file only if t
 			return fetchPolicy(cmd, &r, fingerprint, by, out, valid)
 		},
 	}
+	r.ReaderFlag(cmd)
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")
 	cmd.Flags().StringVar(&r.Channel, "channel", "main", "name of the channel")
 	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, confirmedHelp)
@@ -194,7 +195,11 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 // fetchPolicy downloads the member set with a fingerprint, checks that the set has cosigned the log, and writes the
 // policy.
 func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by []string, out string, valid time.Duration) error {
-	unverified, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel})
+	reader, err := r.ReaderKey()
+	if err != nil {
+		return err
+	}
+	unverified, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel, Reader: reader})
 	if err != nil {
 		return input.Usage(err)
 	}
@@ -205,7 +210,7 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 	if err := confirmPolicy(base, fingerprint, by); err != nil {
 		return err
 	}
-	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel, Policy: base})
+	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel, Policy: base, Reader: reader})
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ the member keeps that key. GnuTLS needs the current certificate.`,
 			var file bytes.Buffer
 			var responders []shownResponder
 			for _, node := range r.Nodes {
-				cert, err := responderOf(cmd.Context(), node)
+				cert, err := responderOf(cmd.Context(), c.HTTP(), node)
 				if err != nil {
 					return fmt.Errorf("%s: %w", client.RedactURL(node), err)
 				}
@@ -92,8 +92,8 @@ type shownResponder struct {
 }
 
 // responderOf downloads a node's responder certificate. The caller must verify it.
-func responderOf(ctx context.Context, node string) (*x509.Certificate, error) {
-	data, status, err := cli.FetchPage(ctx, node, server.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
+func responderOf(ctx context.Context, h *http.Client, node string) (*x509.Certificate, error) {
+	data, status, err := cli.FetchPage(ctx, h, node, server.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
 	if err != nil {
 		return nil, err
 	}

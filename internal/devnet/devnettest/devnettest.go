@@ -101,3 +101,24 @@ func check(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// StartPrivate runs the private channel "b2b" until the test ends. op-one is its only member, and op-two another of its
+// organisations. The client reads with op-one's service key.
+func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
+	t.Helper()
+	p := &Net{Dir: filepath.Join(t.TempDir(), "b2b")}
+	p.Policy = filepath.Join(p.Dir, bootstrap.PolicyName)
+	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Dir, p.Dir, []byte(`{"channel": "b2b", "private": true, "organisations": [
+		{"name": "op-one", "legal_name": "One", "roles": ["member"], "admins": 1, "admins_needed": 1, "service_key": true},
+		{"name": "op-two", "legal_name": "Two", "roles": ["vendor"], "admins": 1, "admins_needed": 1, "service_key": true, "line_keys": 1,
+		 "profiles": ["iot"], "serial_prefixes": ["TWO-"]}]}`), now)
+	check(t, err)
+	p.Members, err = channel.Start(context.Background(), "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { check(t, server.StopAll(p.Members)) })
+	p.Nodes = devnet.URLs(p.Members)
+	p.Client, err = client.New(client.Config{Nodes: p.Nodes, Channel: "b2b", Policy: channel.Set.PolicyUntil(0, 0), Now: now,
+		Reader: p.Signer(t, "op-one", "service.key")})
+	check(t, err)
+	return p
+}

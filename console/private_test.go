@@ -1,0 +1,35 @@
+package console_test
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func TestBrowserSignsInToAPrivateChannel(t *testing.T) {
+	testtier.Soak(t)
+	c, private := startChromium(t), devnettest.Start(t, 1).StartPrivate(t, time.Now)
+	node := private.Nodes[0]
+	run(c, chromedp.Navigate(node+"/console/b2b/organisations"))
+	c.await("reader-credential")
+
+	token := must(ledger.NewReaderToken(private.Signer(t, "op-two", "service.key"), "b2b", must(url.Parse(node)), time.Now()))
+	c.open(node + server.SignInPath + "?token=" + token)
+	if at := c.eval("location.href"); at != node+"/console/b2b/" {
+		t.Errorf("the browser is at %s", at)
+	}
+	c.open(node + "/console/b2b/organisations")
+	c.await("op-two")
+	c.open(node + "/console/b2b/entries/2") // Its script fetches the receipt and the trust policy.
+	if verdict := c.verdict(); !strings.Contains(verdict, "verified") || strings.Contains(verdict, "not verified") {
+		t.Errorf("the page says: %s", verdict)
+	}
+}

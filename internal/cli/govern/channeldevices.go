@@ -1,0 +1,116 @@
+package govern
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/relay"
+)
+
+func newChannelImport() *cobra.Command {
+	var r cli.Remote
+	var main client.Config
+	var signers []string
+	var remove bool
+	cmd := &cobra.Command{
+		Use:   "import --node URL --policy FILE (--main-node URL... | --remove) --signer KEY... [--json] CERT...",
+		Short: "Let devices of the main channel sign calls in an additional channel",
+		Long: `Import devices from the main channel, with proofs that the additional channel verifies. The signers are enough admins of
+an organisation of that channel, or its service key with the right accept. An imported device can be appointed to roles.
+
+The channel's members relay the device's suspension or revocation within seconds. If none of them reaches the main
+channel for 12 hours, the device lapses until one does. --remove takes back the organisation's own imports.`,
+		Example: "  quorate channel import --policy b2b/policy --reader service.key --main-node http://127.0.0.1:8440 --signer service.key cert.pem",
+		Args:    cli.Args(cobra.MinimumNArgs(1)),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, files []string) (any, error) {
+		if err := cli.Needs(map[string]string{"signer": cmp.Or(signers...)}); err != nil {
+			return nil, err
+		}
+		keys, err := input.ReadSigners(signers)
+		if err != nil {
+			return nil, err
+		}
+		ders := make([][]byte, len(files))
+		for i, file := range files {
+			if ders[i], err = input.ReadCertificate(file); err != nil {
+				return nil, err
+			}
+		}
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		var from *client.Client
+		verb := "removed"
+		if !remove {
+			if from, err = client.New(main); err != nil {
+				return nil, input.Usage(fmt.Errorf("--main-node: %w", err))
+			}
+			verb = "imported"
+		}
+		done, err := relay.Import(cmd.Context(), from, c, ders, time.Now(), keys...)
+		for _, file := range files[:done] {
+			cli.PrintLine(cmd.OutOrStdout(), "%s  %s", verb, file)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", files[done], err)
+		}
+		return object{verb: files}, nil
+	})
+	r.Flags(cmd)
+	cmd.Flags().StringSliceVar(&main.Nodes, "main-node", nil, "URL of a node of the main channel; may be repeated")
+	cmd.Flags().StringVar(&main.Channel, "main-channel", "main", "name of the main channel")
+	cmd.Flags().StringArrayVar(&signers, "signer", nil, "an admin key or a service key; may be repeated")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the organisation's imports of these certificates")
+	return cmd
+}
+
+func newChannelDevices() *cobra.Command {
+	var r cli.Remote
+	cmd := &cobra.Command{
+		Use:   "devices --node URL --policy FILE [--json]",
+		Short: "List the devices that a channel has imported",
+		Long: `List the imported certificates, as the node reports them. A certificate is "lapsed" if it has expired, or if the
+channel has no recent status for it.`,
+		Example: "  quorate channel devices --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
+		Args:    cli.Args(cobra.NoArgs),
+	}
+	withJSON(cmd, func(cmd *cobra.Command, _ []string) (any, error) {
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		get, table, rows := ledger.RecordsOf(cmd.Context(), c), cli.NewTable("KEY", "STATUS", "IMPORTED BY", "MAIN LOG INDEX"), []object{}
+		for record, err := range c.Records(cmd.Context(), ledger.RecordImported, nil, nil) {
+			var d ledger.ImportedDevice
+			if err := cmp.Or(err, ledger.Decode(record.Value, &d)); err != nil {
+				return nil, err
+			}
+			for _, cert := range d.Certificates {
+				var org ledger.OrgRecord
+				_, noOrg := get.Into(ledger.RecordOrg, cert.By[:], &org)
+				status, err := cert.Status(get, ledger.MillisOf(time.Now()))
+				if err := cmp.Or(err, noOrg); err != nil {
+					return nil, err
+				}
+				key, text := fmt.Sprintf("%x", record.Key), status.String()
+				if status == ledger.NoStatus {
+					text = "lapsed"
+				}
+				table.Add(key, text, org.Name, cert.Leaf)
+				rows = append(rows, object{"key": key, "status": text, "organisation": org.Name, "leaf": cert.Leaf})
+			}
+		}
+		return rows, table.Print(cmd.OutOrStdout())
+	})
+	r.Flags(cmd)
+	return cmd
+}

@@ -1,0 +1,185 @@
+package server
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// SignInPath is where a browser exchanges a reader's token, in the query parameter "token", for a session cookie.
+const SignInPath = "/sign-in"
+
+const (
+	sessionLife = time.Hour
+	// recheckInterval is how soon a request that is still running ends, once its reader or its token is no longer valid.
+	recheckInterval = time.Second
+)
+
+// A gate authenticates the readers of a private channel. It stands in front of everything at the node's client address.
+type gate struct {
+	channel *Channel
+	hosts   []string // at which clients reach the node; if empty, the address of the connection
+	now     func() time.Time
+	secret  string // authenticates session cookies, so a restart ends all sessions
+}
+
+// newGate returns the gate of a private channel, and nil for any other.
+func newGate(c *Channel, cfg MemberConfig) *gate {
+	if !c.Private() {
+		return nil
+	}
+	return &gate{channel: c, hosts: cfg.hosts, now: cfg.Now, secret: rand.Text()}
+}
+
+// guard returns a handler that passes only the requests of readers to next.
+func (g *gate) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		token, no := g.authenticate(r)
+		if no != nil {
+			w.Header().Set("WWW-Authenticate", "Bearer")
+			problem.Write(w, no)
+			return
+		}
+		if w = (uncached{w}); r.URL.Path == SignInPath {
+			g.signIn(w, r, token)
+			return
+		}
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		go g.watch(ctx, cancel, token)
+		next.ServeHTTP(w, r.WithContext(ctx))
+	})
+}
+
+// probe is like guard, for the readiness check. A load balancer has no token, so it gets the status without the report.
+func (g *gate) probe(report http.Handler) http.Handler {
+	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, no := g.authenticate(r); no == nil {
+			report.ServeHTTP(uncached{w}, r)
+		} else if h, err := g.channel.health(r.Context()); err != nil || !h.OK {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+}
+
+// watch ends a request, such as a stream of events, when its token expires or its reader is removed.
+func (g *gate) watch(ctx context.Context, end func(), token ledger.ReaderToken) {
+	defer end()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(recheckInterval):
+		}
+		if _, no := g.reader(ctx, token); no != nil {
+			return
+		}
+	}
+}
+
+// authenticate verifies the token or the session cookie of a request.
+func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error) {
+	scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if r.URL.Path == SignInPath { // A session cannot extend itself.
+		text = r.URL.Query().Get("token")
+	} else if cookie, err := r.Cookie(g.cookieName()); err == nil && !strings.EqualFold(scheme, "Bearer") {
+		token, err := ledger.ParseReaderToken(cookie.Value)
+		if err != nil || !hmac.Equal(token.Signature, g.mac(token)) {
+			return token, reason.New(reason.ReaderCredential, "the session has ended; run quorate channel console")
+		}
+		_, no := g.reader(r.Context(), token)
+		return token, no
+	}
+	token, err := ledger.ParseReaderToken(text)
+	switch {
+	case err != nil:
+		return token, reason.New(reason.ReaderCredential, "%v", err)
+	case token.Channel != g.channel.Name:
+		return token, reason.New(reason.UnknownChannel, "%.32q", token.Channel)
+	case !g.reachedAt(r, token.Host):
+		return token, reason.New(reason.ReaderCredential, "the token is for %.300q, which is not in this node's setting urls", token.Host)
+	case token.Expiry > ledger.MillisOf(g.now().Add(2*ledger.ReaderTokenLife)):
+		return token, reason.New(reason.ReaderCredential, "the token is valid for too long; check the clock")
+	}
+	spki, no := g.reader(r.Context(), token)
+	if no == nil && !profile.VerifySPKI(spki, token.Message(), token.Signature) {
+		no = reason.New(reason.NotAReader, "") // the same as for an unknown key, so that a stranger cannot test key ids
+	}
+	return token, no
+}
+
+// reachedAt reports whether host is this node. The header Host does not count, because whoever replays a token sets it.
+func (g *gate) reachedAt(r *http.Request, host string) bool {
+	if len(g.hosts) > 0 {
+		return slices.Contains(g.hosts, host)
+	}
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return ok && (host == local.String() || local.IP.IsLoopback() && host == fmt.Sprint("localhost:", local.Port))
+}
+
+// reader returns the public key of a token's reader, if the token has not expired and the key may read now.
+func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *reason.Error) {
+	now := ledger.MillisOf(g.now())
+	if token.Expiry <= now {
+		return nil, reason.New(reason.ReaderCredential, "the token or the session has expired")
+	}
+	n, _ := g.channel.running()
+	if n == nil {
+		return nil, reason.New(reason.Starting, "")
+	}
+	switch key, err := ledger.ReadReader(ledger.RecordsOf(ctx, n), token.Key, now); {
+	case err != nil:
+		return nil, reason.New(reason.Stopping, "")
+	case key == nil:
+		return nil, reason.New(reason.NotAReader, "")
+	default:
+		return key.SPKI, nil
+	}
+}
+
+// signIn starts a browser's session, and sends the browser to the console.
+func (g *gate) signIn(w http.ResponseWriter, r *http.Request, token ledger.ReaderToken) {
+	token.Expiry = ledger.MillisOf(g.now().Add(sessionLife))
+	token.Signature = g.mac(token)
+	http.SetCookie(w, &http.Cookie{Name: g.cookieName(), Value: base64.RawURLEncoding.EncodeToString(ledger.Encode(token)), Path: "/",
+		MaxAge: int(sessionLife.Seconds()), HttpOnly: true, Secure: !isLoopback(token.Host), SameSite: http.SameSiteLaxMode})
+	http.Redirect(w, r, console.Prefix+"/"+g.channel.Name+"/", http.StatusSeeOther)
+}
+
+// cookieName differs between nodes, because browsers share cookies between the ports of a host.
+func (g *gate) cookieName() string { return fmt.Sprintf("quorate-%.6x", g.mac(ledger.ReaderToken{})) }
+
+func (g *gate) mac(token ledger.ReaderToken) []byte {
+	h := hmac.New(sha256.New, []byte(g.secret))
+	h.Write(token.Message())
+	return h.Sum(nil)
+}
+
+// uncached forbids caches to store a response. Tiles and OCSP responses would otherwise allow it.
+type uncached struct{ http.ResponseWriter }
+
+func (u uncached) WriteHeader(status int) {
+	u.Header().Set("Cache-Control", "no-store")
+	u.ResponseWriter.WriteHeader(status)
+}
+
+func (u uncached) Write(data []byte) (int, error) {
+	u.Header().Set("Cache-Control", "no-store")
+	return u.ResponseWriter.Write(data)
+}
+
+func (u uncached) Unwrap() http.ResponseWriter { return u.ResponseWriter }

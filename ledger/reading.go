@@ -1,0 +1,89 @@
+package ledger
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// A ReaderToken authenticates a reader to one node of a private channel for a few minutes. It names the node's address,
+// so that a server which receives it cannot use it at another.
+type ReaderToken struct {
+	Channel   string `cbor:"1,keyasint"` // the channel's name
+	Host      string `cbor:"2,keyasint"` // see TokenHost
+	Expiry    Millis `cbor:"3,keyasint"`
+	Key       Hash   `cbor:"4,keyasint"` // the reader's key id
+	Signature []byte `cbor:"5,keyasint,omitempty"`
+}
+
+// ReaderTokenLife is how long a new token is valid. A node accepts twice that, which allows for clocks that differ.
+const ReaderTokenLife = 5 * time.Minute
+
+// Message returns what the reader signs.
+func (t ReaderToken) Message() []byte {
+	t.Signature = nil
+	return append([]byte("quorate/reader/1\n"), Encode(t)...)
+}
+
+// TokenHost returns the host and the port of a node's URL, in lower case.
+func TokenHost(node *url.URL) string {
+	port := node.Port()
+	if port == "" {
+		port = map[string]string{"http": "80", "https": "443"}[node.Scheme]
+	}
+	return net.JoinHostPort(strings.ToLower(node.Hostname()), port)
+}
+
+// NewReaderToken returns a bearer token (RFC 6750) for a channel at one node.
+func NewReaderToken(key Signer, channel string, node *url.URL, now time.Time) (text string, err error) {
+	t := ReaderToken{Channel: channel, Host: TokenHost(node), Expiry: MillisOf(now.Add(ReaderTokenLife)), Key: key.KeyID()}
+	if t.Signature, err = key.SignCOSE(t.Message()); err != nil {
+		return "", fmt.Errorf("signing a reader's token: %w", err)
+	}
+	return base64.RawURLEncoding.EncodeToString(Encode(t)), nil
+}
+
+// ParseReaderToken decodes a token without verifying it.
+func ParseReaderToken(text string) (t ReaderToken, _ error) {
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	if err != nil || Decode(raw, &t) != nil {
+		return t, errors.New("the token is missing or malformed")
+	}
+	return t, nil
+}
+
+// A ReaderKey is a key that may read a private channel.
+type ReaderKey struct {
+	RegisteredKey
+	Organisation string // the name of its owner
+}
+
+// ReadReader returns the key with an id if it may read a private channel, and nil otherwise. An active organisation reads
+// with its admin keys, its valid service keys with RightRead, and its governance key in the current member set.
+func ReadReader(get GetRecord, id Hash, now Millis) (*ReaderKey, error) {
+	var k RegisteredKey
+	var owner OrgRecord
+	if found, err := get.Into(RecordRegistry, id[:], &k); !found {
+		return nil, err
+	}
+	if found, err := get.Into(RecordOrg, k.Owner[:], &owner); !found || owner.State != OrgActive {
+		return nil, err
+	}
+	reads := k.Role == KeyRoleAdmin || k.Line != nil && k.Line.Rights&RightRead != 0 && k.Line.InForce(now) && !k.Countersigned(&owner)
+	if k.Role == KeyRoleGovernance {
+		var channel ChannelRecord
+		var members MemberSet
+		if _, err := get.Into(RecordChannel, nil, &channel); err != nil {
+			return nil, err
+		}
+		reads = Decode(channel.MemberSet, &members) == nil && members.governance(id) != nil
+	}
+	if !reads {
+		return nil, nil
+	}
+	return &ReaderKey{k, owner.Name}, nil
+}

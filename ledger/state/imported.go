@@ -1,0 +1,243 @@
+package state
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A crossing checks one operation that carries a proof from the main channel. It collects the operation's writes, so that
+// validating and applying an entry share the code.
+type crossing struct {
+	st      *State
+	now     ledger.Millis
+	failure error // the first store error; if it is set, the result means nothing
+	writes  []func()
+}
+
+func (x *crossing) get(kind ledger.RecordKind, key []byte, v any) bool {
+	found, err := x.st.get(kind, key, v)
+	x.failure = cmp.Or(x.failure, err)
+	return found
+}
+
+func (x *crossing) put(kind ledger.RecordKind, key []byte, v any) {
+	x.writes = append(x.writes, func() { x.st.put(kind, key, v) })
+}
+
+// check checks an *Import or a *Relay, apart from its signers.
+func (x *crossing) check(args any) *reason.Error {
+	if x.st.channel.MainSet == nil {
+		return reason.New(reason.MainProof, "this channel has no main channel")
+	}
+	switch a, _ := args.(*ledger.Relay); {
+	case a == nil:
+		return x.importDevice(args.(*ledger.Import))
+	case a.Members != nil:
+		return x.relayMembers(*a.Members)
+	default:
+		return x.relayStatus(a.Status)
+	}
+}
+
+// crossing validates an import or a relay.
+func (val *validator) crossing(tx *ledger.Parsed, args any) (*outcome, error) {
+	s, now := val.fold.st, val.header.Time
+	if a, ok := args.(*ledger.Import); ok {
+		if no := s.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised); no != nil {
+			return refuse(no), nil
+		}
+		if a.Receipt != nil && !s.active(a.Organisation) {
+			return refuse(reason.New(reason.OrganisationState, "")), nil
+		}
+		if no, err := s.checkAppointmentWork(a.Organisation, now); a.Receipt != nil && no != nil || err != nil {
+			return no, err
+		}
+	}
+	x := &crossing{st: s, now: now}
+	if no := x.check(args); no != nil && x.failure == nil {
+		return refuse(no), nil
+	}
+	return nil, x.failure
+}
+
+// crossing applies an import or a relay. An import costs as much work as an appointment.
+func (f *folder) crossing(args any) error {
+	x := &crossing{st: f.st, now: f.head.Time}
+	if no := x.check(args); x.failure != nil {
+		return x.failure
+	} else if no != nil {
+		return fmt.Errorf("%w: %w", ErrBadLeaves, no)
+	}
+	for _, write := range x.writes {
+		write()
+	}
+	if a, ok := args.(*ledger.Import); ok && a.Receipt != nil {
+		return f.addWork(a.Organisation[:], ledger.AppointmentWork)
+	}
+	return nil
+}
+
+// mainSet returns a relayed member set of the main channel, or nil if it is unknown or the current one has replaced it.
+func (x *crossing) mainSet(hash ledger.Hash) *ledger.MemberSet {
+	var set, current ledger.MemberSet
+	if x.get(ledger.RecordMainSet, hash[:], &set) && x.get(ledger.RecordMainSet, x.st.channel.MainSet[:], &current) &&
+		(hash == *x.st.channel.MainSet || set.Number > current.Number) {
+		return &set
+	}
+	return nil
+}
+
+func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {
+	hash := ledger.Sum(link.Document)
+	if x.get(ledger.RecordMainSet, hash[:], new(ledger.MemberSet)) {
+		return reason.New(reason.MainProofOld, "the member set is known")
+	}
+	set, err := ledger.ParseMemberSet(link.Document)
+	if err != nil {
+		return reason.New(reason.MainProof, "%v", err)
+	}
+	if hash != *x.st.channel.MainSet {
+		before := x.mainSet(set.Previous)
+		if before == nil {
+			return reason.New(reason.MainProof, "member set %d does not follow a current one", set.Number)
+		}
+		if _, no := ledger.Walk(set.Previous, []ledger.MemberSetLink{{Document: ledger.Encode(before)}, link}, profile.VerifySPKI); no != nil {
+			return reason.New(reason.MainProof, "%v", no)
+		}
+	}
+	x.put(ledger.RecordMainSet, hash[:], set)
+	return nil
+}
+
+// proved checks that the member set with a hash has cosigned the proof of an entry. It returns nil otherwise.
+func (x *crossing) proved(members ledger.Hash, proof *tlog.Proof, entry []byte) *tlog.Verified {
+	if set := x.mainSet(members); set != nil {
+		if v, err := proof.Verify(set.Policy(0), tlog.LeafHash(entry)); err == nil {
+			return v
+		}
+	}
+	return nil
+}
+
+func (x *crossing) relayStatus(raw []byte) *reason.Error {
+	invalid := reason.New(reason.MainProof, "")
+	proof, extra, err := ledger.ParseStatusProof(raw)
+	if err != nil {
+		return invalid
+	}
+	entry, err := ledger.ParseEntry(extra.Epoch)
+	if err != nil || entry.Epoch == nil {
+		return invalid
+	}
+	v := x.proved(entry.Epoch.MemberSet, proof, extra.Epoch)
+	if v == nil || proof.Index != v.Size-1 ||
+		tlog.VerifyInclusion(extra.Path, extra.Number, ledger.Chunks(proof.Index), tlog.LeafHash(extra.Chunk), entry.Epoch.StatusRoot) != nil {
+		return invalid
+	}
+	// The tree's size orders the proofs. Cosignatures of an old tree can be recent.
+	var chunk ledger.MainChunk
+	if !x.get(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk) && extra.Number != 0 {
+		return reason.New(reason.MainProofOld, "no imported device needs this chunk")
+	}
+	asOf := min(ledger.Millis(min(v.Time, uint64(x.now))*1000), x.now)
+	if v.Size < chunk.Size || v.Size == chunk.Size && asOf <= chunk.AsOf {
+		return reason.New(reason.MainProofOld, "")
+	}
+	chunk.Update(ledger.Chunk(extra.Chunk))
+	chunk.Size, chunk.AsOf = v.Size, max(asOf, chunk.AsOf)
+	x.put(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk)
+	x.writes = append(x.writes, func() { x.st.channel.MainSet = &entry.Epoch.MemberSet })
+	return nil
+}
+
+// publication verifies the receipt of an import, and returns the log index and the device. The key must be proven,
+// because anybody can publish another's key without proof.
+func (x *crossing) publication(a *ledger.Import) (leaf uint64, device *ledger.Hash) {
+	proof, err := tlog.ParseProof(a.Receipt)
+	if err != nil {
+		return 0, nil
+	}
+	extra, err := ledger.ParseReceiptExtra(proof.Extra)
+	if err != nil {
+		return 0, nil
+	}
+	raw := slices.Concat(extra.Before, a.Certificate, extra.After)
+	entry, err := ledger.ParseEntry(raw)
+	if err != nil || entry.Op == nil || entry.Op.Effects.Unproven || x.proved(*x.st.channel.MainSet, proof, raw) == nil {
+		return 0, nil
+	}
+	_, args, _ := ledger.ParseBody(entry.Op.Body)
+	if p := ledger.PublicationOf(args); p == nil || p.Profile == ledger.OperatorProfile || !bytes.Equal(p.Certificate, a.Certificate) {
+		return 0, nil
+	}
+	return proof.Index, entry.Op.Effects.Device
+}
+
+// importDevice adds or removes one organisation's import of a certificate. The imports of others stay.
+func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
+	cert, err := profile.Read(a.Certificate)
+	if err != nil {
+		return reason.New(reason.MainProof, "%v", err)
+	}
+	key, c := ledger.Sum(cert.SPKI), ledger.ImportedCertificate{By: a.Organisation, DER: ledger.Sum(a.Certificate), NotAfter: notAfter(cert), Since: x.now}
+	var d ledger.ImportedDevice
+	known := x.get(ledger.RecordImported, key[:], &d)
+	own := slices.IndexFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.By == c.By && o.DER == c.DER })
+	switch {
+	case a.Receipt == nil && own < 0:
+		return reason.New(reason.NotAuthorised, "the organisation has not imported this certificate")
+	case a.Receipt == nil:
+		c = d.Certificates[own]
+		d.Certificates = slices.Delete(d.Certificates, own, own+1)
+	case own >= 0:
+		return nil // Repeating an import is harmless.
+	default:
+		local, err := x.st.KeyRecord(key)
+		if x.failure = cmp.Or(x.failure, err); !known && (local != nil || x.st.registry.provenKey(key) != nil) {
+			return reason.New(reason.NotAuthorised, "the key is published or registered in this channel")
+		}
+		var device *ledger.Hash
+		if c.Leaf, device = x.publication(a); device == nil {
+			return reason.New(reason.MainProof, "")
+		}
+		d.Device, d.Certificates = *device, append(d.Certificates, c)
+	}
+	var chunk ledger.MainChunk
+	x.get(ledger.RecordMainChunk, ledger.MainChunkKey(c.Leaf), &chunk)
+	chunk.Imported.Set(c.Leaf, ledger.NoStatus)
+	if slices.ContainsFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.Leaf == c.Leaf }) {
+		chunk.Imported.Set(c.Leaf, ledger.Good)
+	}
+	chunk.Until = max(chunk.Until, c.NotAfter)
+	x.put(ledger.RecordMainChunk, ledger.MainChunkKey(c.Leaf), &chunk)
+	x.put(ledger.RecordImported, key[:], &d)
+	return nil
+}
+
+// imported describes the imported device with a key, or returns nil. If der is not nil, only the certificate with that
+// hash makes the device good. The proofs name no organisation, so the device has no vendor, holder or user.
+func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
+	var d ledger.ImportedDevice
+	if h.st.channel.MainSet == nil {
+		return nil
+	}
+	if found, err := h.st.get(ledger.RecordImported, key[:], &d); h.failed(err) || !found {
+		return nil
+	}
+	h.Charge(contract.ReadWork * uint64(len(d.Certificates)))
+	good, err := d.Good(h.st.raw, h.now())
+	if der != nil && good {
+		d.Certificates = slices.DeleteFunc(d.Certificates, func(c ledger.ImportedCertificate) bool { return c.DER != *der })
+		good, err = d.Good(h.st.raw, h.now())
+	}
+	h.failed(err)
+	return &contract.Device{ID: d.Device, KeyID: key, Good: good}
+}
