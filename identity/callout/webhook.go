@@ -37,6 +37,8 @@ const (
 const (
 	// MaxQueued is how many events wait in one lane. Each instance counts them between its deliveries.
 	MaxQueued = 100_000
+	// maxPerSender is how many of them one party has caused, so that it can neither fill a lane nor delay it for long.
+	maxPerSender = 1000
 
 	bodyColumn      = "webhook_events.body"
 	concurrency     = 32 // deliveries of one lane at one instance
@@ -95,13 +97,17 @@ func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
 	return list
 }
 
-// Prepare returns an event's id, and the function that queues it in the caller's transaction. It fails with
-// reason.WebhookQueueFull.
+// Prepare returns an event's id, and the function that queues it in the caller's transaction. The sender names the party
+// that caused the event. Prepare fails with reason.WebhookQueueFull.
 //
 // An event without a DID is queued only if its number belongs to an active subscriber, and the caller does not learn
 // whether it does. An event in the lane Notices is held until Settle is called.
-func (w *Webhook) Prepare(ctx context.Context, lane Lane, e Event) (id string, queue func(*store.Tx), err error) {
-	if w.queued[lane].Load() >= MaxQueued {
+func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event) (id string, queue func(*store.Tx), err error) {
+	var own int
+	if err := w.reads.QueryRowContext(ctx, `SELECT count(*) FROM webhook_events WHERE sender = $1`, sender).Scan(&own); err != nil {
+		return "", nil, err
+	}
+	if own >= maxPerSender || w.queued[lane].Load() >= MaxQueued {
 		return "", nil, reason.New(reason.WebhookQueueFull, "")
 	}
 	id, now := "msg_"+rand.Text(), w.cfg.Now()
@@ -119,9 +125,9 @@ func (w *Webhook) Prepare(ctx context.Context, lane Lane, e Event) (id string, q
 		owner, name = `phone = $9 AND suspended = 0`, e.Data.Phone
 	}
 	return id, func(tx *store.Tx) {
-		tx.Change(`INSERT INTO webhook_events (id, lane, type, did, body, held, created_at, next_at, expires_at)
-			SELECT $1, $2, $3, did, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
-			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.ExpiresAt.UnixMilli(), name)
+		tx.Change(`INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires_at)
+			SELECT $1, $2, $10, $3, did, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
+			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.ExpiresAt.UnixMilli(), name, sender)
 	}, err
 }
 

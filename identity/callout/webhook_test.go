@@ -68,7 +68,7 @@ func (r *rig) instance() *Webhook {
 }
 
 func (r *rig) queue(w *Webhook, lane Lane) error {
-	_, queue, err := w.Prepare(r.t.Context(), lane, Event{Type: OnboardingLink,
+	_, queue, err := w.Prepare(r.t.Context(), lane, string(lane), Event{Type: OnboardingLink,
 		Data: Data{Phone: number, URL: "https://login.example/secret", ExpiresAt: r.cfg.Now().Add(time.Hour)}})
 	if err != nil {
 		return err
@@ -158,12 +158,16 @@ func (r *rig) testInstances(t *testing.T) {
 
 func (r *rig) testLimit(t *testing.T) {
 	w := r.instance()
-	must(r.cfg.DB.Exec(`WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3)
-		INSERT INTO webhook_events (id, lane, type, did, body, held, created_at, next_at, expires_at)
-		SELECT CAST(i AS TEXT), 'anonymous', '', 'did:alice', '', 0, 0, 9000000000000, 0 FROM n`))
+	must(r.cfg.DB.Exec(`WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)
+		INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires_at)
+		SELECT CAST(i AS TEXT), 'anonymous', 'flooder', '', 'did:alice', '', 0, 0, 9000000000000, 0 FROM n`))
 	must(0, w.Deliver(t.Context(), Anonymous, nil))
-	if n := w.queued[Anonymous].Load(); n != 3 || testutil.ToFloat64(w.oldest.WithLabelValues(string(Anonymous))) < 1 {
+	if n := w.queued[Anonymous].Load(); n != maxPerSender || testutil.ToFloat64(w.oldest.WithLabelValues(string(Anonymous))) < 1 {
 		t.Errorf("the lane has %d events", n)
+	}
+	_, _, err := w.Prepare(t.Context(), Anonymous, "flooder", Event{})
+	if code, _ := reason.CodeOf(err); code != reason.WebhookQueueFull || r.queue(w, Anonymous) != nil {
+		t.Errorf("a flooder gets %v, or blocks another sender", err)
 	}
 	w.queued[Anonymous].Store(MaxQueued)
 	if code, _ := reason.CodeOf(r.queue(w, Anonymous)); code != reason.WebhookQueueFull || r.queue(w, Notices) != nil {

@@ -63,7 +63,7 @@ func (p *Provider) announce(ctx context.Context, s *session, number string) (err
 	if s.anonymous() {
 		lane = callout.Anonymous
 	}
-	_, s.event, err = p.cfg.Phones.Webhook.Prepare(ctx, lane, e)
+	_, s.event, err = p.cfg.Phones.Webhook.Prepare(ctx, lane, s.party(), e)
 	if is(err, reason.WebhookQueueFull) && e.Data.URL == "" { // The app can fetch the request without the event.
 		return nil
 	}
@@ -137,13 +137,11 @@ func (p *Provider) askSIM(ctx context.Context, s *session, number string) error 
 func (p *Provider) callSIM(ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key) (callout.SignAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Deadline.Sub(p.cfg.Now()))
 	defer cancel()
-	slots, sender := p.prompts.others, s.sender
+	slots := p.prompts.others
 	if s.anonymous() {
 		slots = p.prompts.anonymous
-	} else if sender == knownSender {
-		sender = s.target
 	}
-	leave, err := slots.Occupy(ctx, sender, cancel)
+	leave, err := slots.Occupy(ctx, s.party(), cancel)
 	if err != nil {
 		return callout.SignAnswer{}, err
 	}

@@ -46,6 +46,14 @@ const knownSender = "known"
 
 func (s *session) anonymous() bool { return strings.HasPrefix(s.sender, addressPrefix) }
 
+// party names who caused a request, for the limits that all numbers share.
+func (s *session) party() string {
+	if s.sender == knownSender || s.sender == "app:"+accountClient {
+		return s.target
+	}
+	return s.sender
+}
+
 // knownMark returns the value of the cookie that makes a browser a knownSender for a number.
 func (p *Provider) knownMark(number string) string { return p.target("known " + number) }
 

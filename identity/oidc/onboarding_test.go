@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -247,6 +248,7 @@ func TestPasskeyApprovesCIBA(t *testing.T) {
 }
 
 func TestOnboardingInChromium(t *testing.T) {
+	testtier.Soak(t)
 	c := startChromium(t)
 	o, _, bank := setup(t)
 	s := o.connect(false)

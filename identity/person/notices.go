@@ -34,7 +34,7 @@ func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notic
 			if k.CoolingOff(s.now()) {
 				data.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0).UTC()
 			}
-			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, callout.Event{Type: kind, Data: data})
+			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, p.DID, callout.Event{Type: kind, Data: data})
 			if err == nil {
 				list[id] = queue
 			} else if kind == callout.KeyAdded || !is(err, reason.WebhookQueueFull) {

@@ -11,6 +11,7 @@ CREATE TABLE webhook_secrets (
 CREATE TABLE webhook_events (
     id         TEXT PRIMARY KEY,
     lane       TEXT NOT NULL,
+    sender     TEXT NOT NULL, -- the app, the person or a keyed hash of the address that caused the event
     type       TEXT NOT NULL,
     did        TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
     body       BYTEA NOT NULL,  -- encrypted
@@ -22,4 +23,5 @@ CREATE TABLE webhook_events (
     expires_at BIGINT NOT NULL
 );
 CREATE INDEX webhook_events_by_turn ON webhook_events (lane, next_at);
+CREATE INDEX webhook_events_by_sender ON webhook_events (sender);
 CREATE INDEX webhook_events_by_person ON webhook_events (did);
