@@ -67,13 +67,14 @@ components:
       properties:
         type:
           type: string
-          enum: [onboarding.link, login.request, key.added, key.removed]
+          enum: [onboarding.link, login.request, key.added, key.removed, key.removal-scheduled]
           description: |
             - onboarding.link has url and language. Send the link to the number, by SMS for example. It is a secret.
             - login.request has kind, app_origin and app_name. Wake your phone app. If it also has url, send that link:
               the person can approve there with a passkey.
             - key.added and key.removed have did, key_id and key_kind. Tell the person, through a channel that a thief of
               their SIM does not control if you have one.
+            - key.removal-scheduled also has remove_at. Tell the person that they can object on their account page until then.
         timestamp: {type: string, format: date-time}
         data:
           type: object
@@ -93,6 +94,7 @@ components:
             key_id: {type: string}
             key_kind: {type: string, enum: [card, passkey]}
             cooling_off_until: {type: string, format: date-time, description: Set while the key has low assurance.}
+            remove_at: {type: string, format: date-time}
     SignRequest:
       type: object
       required: [phone, key_ids, hash, expires_at, kind, app_origin]

@@ -22,6 +22,8 @@ const (
 	LoginRequest   = "login.request"
 	KeyAdded       = "key.added"
 	KeyRemoved     = "key.removed"
+
+	KeyRemovalScheduled = "key.removal-scheduled"
 )
 
 // A Lane is a part of the queue with its own limit and its own sender, so that a flood in one does not delay the others.
@@ -67,6 +69,7 @@ type Data struct {
 	KeyID           string    `json:"key_id,omitempty"`
 	KeyKind         string    `json:"key_kind,omitempty"`
 	CoolingOffUntil time.Time `json:"cooling_off_until,omitzero"`
+	RemoveAt        time.Time `json:"remove_at,omitzero"`
 }
 
 // A Webhook keeps events in the database until the operator has accepted them. It delivers each at least once.

@@ -2,11 +2,16 @@ package oidc
 
 import (
 	"cmp"
+	"context"
+	"encoding/base64"
+	"html/template"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/audittrail"
@@ -26,9 +31,12 @@ func (p *Provider) mountAccount(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", http.RedirectHandler(accountPath, http.StatusSeeOther))
 	mux.Handle("GET /account", p.page(p.showAccount))
 	mux.Handle("POST /account/sign-out", p.page(p.signOut))
-	mux.Handle("POST /account/end-session", p.page(p.endSession))
-	mux.Handle("POST /account/withdraw", p.page(p.withdraw))
-	mux.Handle("POST /account/remove-key", p.page(p.managing(p.removeKey)))
+	mux.Handle("GET /account/lost", p.page(p.showLost))
+	for name, change := range map[string]accountChange{"end-session": p.endSession, "withdraw": p.withdraw, "edit-key": p.editKey,
+		"lost": p.reportLost, "revoke-credentials": p.revokeCredentials} {
+		mux.Handle("POST /account/"+name, p.page(p.changing(change)))
+	}
+	mux.Handle("POST /account/wallet", p.page(p.managing(p.offerCredentials)))
 	mux.Handle("POST /account/passkey/options", p.script(p.managing(p.beginRegistration)))
 	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
 }
@@ -59,7 +67,28 @@ func (p *Provider) account(r *http.Request) (*account, error) {
 	return &account{s, who, key}, err
 }
 
-// managing wraps a handler that changes the person's keys. It admits only a visit that may do so.
+// An accountChange handles a form of the account page. Its context names the person for the audit trail.
+type accountChange func(context.Context, *http.Request, *account) error
+
+// changing makes a change for a signed-in person, and shows the account page again.
+func (p *Provider) changing(change accountChange) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		a, err := p.account(r)
+		if err != nil {
+			return err
+		}
+		if err := p.sessions.countApproval(a.key.ID()); err != nil { // Most changes write to the ledger.
+			return err
+		}
+		if err := change(audittrail.WithActor(r.Context(), "person:"+a.person.DID), r, a); err != nil {
+			return err
+		}
+		http.Redirect(w, r, accountPath, http.StatusSeeOther)
+		return nil
+	}
+}
+
+// managing wraps a handler that adds a key or a wallet. It admits only a visit that may do so.
 func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		a, err := p.account(r)
@@ -81,23 +110,53 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	now := p.cfg.Now()
-	page := pages.Account{Phone: a.person.Phone, ReadOnly: a.key.CoolingOff(now), Passkeys: p.passkeys != nil}
+	token := cookie(r, p.siteCookie(departureCookie))
+	if m, err := p.moveIn(departureCookie, token); err == nil {
+		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: m.Operator, Token: token, NoPasskey: !a.person.HasPasskey()})
+		return nil
+	}
+	page := pages.Account{Phone: a.person.Phone, ReadOnly: a.key.CoolingOff(p.cfg.Now()), Passkeys: p.passkeys != nil,
+		Keys: p.keysOf(a), OffersCredentials: p.wallets != nil}
 	if page.Apps, err = p.consentedApps(r, a); err != nil {
 		return err
 	}
 	if page.Browsers, err = p.browsersOf(r, a); err != nil {
 		return err
 	}
+	if page.SignIns, err = p.signInsOf(r.Context(), a.person.DID); err == nil && p.wallets != nil {
+		page.Wallets, page.Credentials, err = p.wallets.Holdings(r.Context(), a.person.DID)
+	}
+	if err == nil {
+		p.pages.Render(w, r, http.StatusOK, page)
+	}
+	return err
+}
+
+func (p *Provider) keysOf(a *account) (list []pages.Key) {
 	for _, k := range a.person.Keys {
-		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID()}
-		if k.CoolingOff(now) {
+		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID(), RemoveAt: k.Removal.At}
+		if k.CoolingOff(p.cfg.Now()) {
 			key.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0)
 		}
-		page.Keys = append(page.Keys, key)
+		list = append(list, key)
 	}
-	p.pages.Render(w, r, http.StatusOK, page)
-	return nil
+	return list
+}
+
+// offerCredentials shows a credential offer as a link and as a QR code.
+func (p *Provider) offerCredentials(w http.ResponseWriter, r *http.Request, a *account) error {
+	if p.wallets == nil {
+		return reason.New(reason.BadRequest, "")
+	}
+	offer, err := p.wallets.Offer(r.Context(), a.person.DID, a.key.ID())
+	if err != nil {
+		return err
+	}
+	image, err := credential.QRCode(offer.URL)
+	if err == nil {
+		p.pages.Render(w, r, http.StatusOK, pages.Offer{URL: template.URL(offer.URL), QR: base64.StdEncoding.EncodeToString(image)})
+	}
+	return err
 }
 
 // browsersOf lists the browsers in which a person is signed in, or from which an app still has tokens.
@@ -125,20 +184,15 @@ func (p *Provider) browsersOf(r *http.Request, a *account) (list []pages.Browser
 }
 
 // endSession signs one of the person's browsers out.
-func (p *Provider) endSession(w http.ResponseWriter, r *http.Request) error {
-	a, err := p.account(r)
-	if err != nil {
-		return err
-	}
-	b, err := p.sessions.get(r.Context(), r.PostFormValue("session"))
+func (p *Provider) endSession(ctx context.Context, r *http.Request, a *account) error {
+	b, err := p.sessions.get(ctx, r.PostFormValue("session"))
 	if err == nil && b.Flow == flowBrowser && b.DID == a.person.DID {
-		err = p.endBrowser(r.Context(), b, "by=account")
+		err = p.endBrowser(ctx, b, "by=account")
 	}
-	if err != nil && !is(err, reason.LoginNotPending) {
-		return err
+	if is(err, reason.LoginNotPending) {
+		return nil
 	}
-	http.Redirect(w, r, accountPath, http.StatusSeeOther)
-	return nil
+	return err
 }
 
 // consentedApps groups a person's current consents by app.
@@ -161,39 +215,31 @@ func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App,
 }
 
 // withdraw withdraws all consents to one app. A key in its cooling-off period can give consent, so it can withdraw it too.
-func (p *Provider) withdraw(w http.ResponseWriter, r *http.Request) error {
-	a, err := p.account(r)
-	if err != nil {
-		return err
-	}
+func (p *Provider) withdraw(ctx context.Context, r *http.Request, a *account) error {
 	app := r.PostFormValue("app")
 	if app == "" {
 		return reason.New(reason.BadRequest, "")
 	}
-	receipts, err := p.cfg.Persons.Consents(r.Context(), a.person.DID, app)
-	if err != nil {
-		return err
-	}
+	receipts, err := p.cfg.Persons.Consents(ctx, a.person.DID, app)
 	for _, receipt := range receipts {
-		if err := p.cfg.Persons.WithdrawConsent(r.Context(), a.person.DID, receipt.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
+		if err := p.cfg.Persons.WithdrawConsent(ctx, a.person.DID, receipt.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
 			return err
 		}
 	}
-	http.Redirect(w, r, accountPath, http.StatusSeeOther)
-	return nil
+	return err
 }
 
-func (p *Provider) removeKey(w http.ResponseWriter, r *http.Request, a *account) error {
-	// The key in use always stays, so that a key that can manage the account remains.
-	id := r.PostFormValue("key")
-	if id == a.key.ID() {
-		return reason.New(reason.PersonKeyLimit, "")
+// editKey renames a key, removes it, or cancels its removal. The form's button says which.
+func (p *Provider) editKey(ctx context.Context, r *http.Request, a *account) error {
+	switch {
+	case a.key.CoolingOff(p.cfg.Now()):
+		return reason.New(reason.KeyCoolingOff, "")
+	case r.PostFormValue("remove") != "":
+		return p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, r.PostFormValue("remove"))
+	case r.PostFormValue("keep") != "":
+		return p.cfg.Persons.KeepKey(ctx, a.person, r.PostFormValue("keep"))
 	}
-	if _, err := p.cfg.Persons.RemoveKey(audittrail.WithActor(r.Context(), "person:"+a.person.DID), a.person.DID, id); err != nil {
-		return err
-	}
-	http.Redirect(w, r, accountPath, http.StatusSeeOther)
-	return nil
+	return p.cfg.Persons.RenameKey(ctx, a.person, r.PostFormValue("rename"), strings.TrimSpace(r.PostFormValue("name")))
 }
 
 func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {

@@ -178,8 +178,9 @@ func TestPagesInChromium(t *testing.T) {
 	c.read("#no-apps", "id")
 	has(t, shop.userinfo(tokens), "error", "invalid_token")
 	run(c, chromedp.Evaluate[bool](`window.confirm = () => true, true`))
-	c.click("[name=key]")
-	c.read("#keys > :only-child", "id")
+	c.click("[name=remove]")
+	c.read("#removal", "id") // A card signed in to this visit, so the removal has to wait.
+	must(one.cfg.Persons.RemoveKey(c.ctx, alice.did, one.keysOfPerson(alice.did)[1].ID()))
 	c.click("#sign-out")
 	c.click("#by-passkey")
 	c.click("#use-passkey")

@@ -1,7 +1,7 @@
 package oidc
 
 // This file implements the operators' side of lawful disclosure. It is the only code that finds a person by their sub.
-// It keeps no state of its own: the ledger has each step, so the regulator can repeat a request after any failure.
+// The ledger has each step, so the regulator can repeat a request after any failure.
 
 import (
 	"cmp"
@@ -36,32 +36,63 @@ func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (a
 	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
 		return answer, err
 	}
-	app, _, err := apps.Find(p.cfg.Ledger, r.App) // Removing an app does not hide its users.
+	referral, home, err := p.referralOf(ctx, r, o.Subject)
 	if err != nil {
 		return answer, err
 	}
-	did, secret, err := p.findSubject(ctx, app.Sector, o.Subject)
-	if err != nil {
+	if err := disclosure.Refer(ctx, p.cfg.Ledger, r, home, referral); err != nil {
 		return answer, err
 	}
-	entry, err := p.cfg.Persons.Entry(did)
-	if err != nil {
-		return answer, err
-	}
-	if entry.Status == login.Erased {
-		return answer, reason.New(reason.UnknownSubject, "")
-	}
-	// A sector has no slash, so this salt cannot be the sub at any app.
-	referral := disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}
-	if err := disclosure.Refer(ctx, p.cfg.Ledger, r, entry.Operator, referral); err != nil {
-		return answer, err
-	}
-	if entry.Operator == p.cfg.Ledger.Operator() {
+	if home == p.cfg.Ledger.Operator() {
 		return p.disclosePerson(ctx, referral)
 	}
-	err = p.askHome(ctx, entry.Operator, question{referredDisclosurePath, typeDisclosure, typeDisclosed}, referral, &answer,
+	err = p.askHome(ctx, home, question{referredDisclosurePath, typeDisclosure, typeDisclosed}, referral, &answer,
 		reason.DisclosureNotApproved, reason.DisclosureExpired, reason.DisclosureMismatch, reason.UnknownSubject)
 	return answer, err
+}
+
+// referralOf finds the person who has a sub at a request's app, and their home operator.
+func (p *Provider) referralOf(ctx context.Context, r *disclosure.Request, sub string) (f disclosure.Referral, home string, err error) {
+	app, _, err := apps.Find(p.cfg.Ledger, r.App) // Removing an app does not hide its users.
+	if err != nil {
+		return f, "", err
+	}
+	did, secret, err := p.findSubject(ctx, app.Sector, sub)
+	if err != nil {
+		return f, "", err
+	}
+	entry, err := p.cfg.Persons.Entry(did)
+	if err != nil || entry.Status == login.Erased {
+		return f, "", cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
+	}
+	// A sector has no slash, so this salt cannot be the sub at any app.
+	return disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}, entry.Operator, nil
+}
+
+// PreviewDisclosure returns what the regulator would learn, for the admins who must approve a request. The app's operator
+// passes the whole opening, and learns only the home operator of a visitor. The home operator passes only the id.
+func (p *Provider) PreviewDisclosure(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
+	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, o.ID)
+	if err != nil {
+		return nil, err
+	}
+	f, self := disclosure.Referral{ID: r.ID}, p.cfg.Ledger.Operator()
+	_, err = store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`, r.ID), &f.DID, &f.Salt)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.cfg.Now().Unix() >= r.Expiry:
+		return nil, reason.New(reason.DisclosureExpired, "")
+	case r.Names(f):
+		return p.resultOf(ctx, r, f.DID)
+	case r.Operator != self || !r.Opens(o):
+		return nil, reason.New(reason.DisclosureMismatch, "%s has been told neither the sub nor the person; the app's operator needs the request file", self)
+	}
+	f, home, err := p.referralOf(ctx, r, o.Subject)
+	if err != nil || home != self {
+		return &disclosure.Result{Operator: home}, err
+	}
+	return p.resultOf(ctx, r, f.DID)
 }
 
 // findSubject returns the person who has a sub in a sector, and their pairwise secret. The database has no index for
@@ -116,20 +147,30 @@ func (p *Provider) disclosePerson(ctx context.Context, referral disclosure.Refer
 	if !r.Names(referral) || r.Home != p.cfg.Ledger.Operator() {
 		return answer, reason.New(reason.DisclosureMismatch, "")
 	}
+	_, err = p.writer.Exec(ctx, `INSERT INTO disclosure_referrals (id, did, salt, purge_at)
+		SELECT $1, did, $3, CAST($4 AS BIGINT) FROM persons WHERE did = $2 ON CONFLICT DO NOTHING`, r.ID, referral.DID, referral.Salt, r.Expiry*1000)
+	if err != nil {
+		return answer, err
+	}
 	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
 		return answer, err
 	}
-	who, err := p.cfg.Persons.Get(ctx, referral.DID)
+	result, err := p.resultOf(ctx, r, referral.DID)
+	if err != nil {
+		return answer, err
+	}
+	return disclosure.Disclose(ctx, p.cfg.Ledger, r, *result)
+}
+
+func (p *Provider) resultOf(ctx context.Context, r *disclosure.Request, did string) (*disclosure.Result, error) {
+	who, err := p.cfg.Persons.Get(ctx, did)
 	if is(err, reason.UnknownPerson) {
 		err = reason.New(reason.UnknownSubject, "")
 	}
 	if err != nil {
-		return answer, err
+		return nil, err
 	}
 	consented, err := p.cfg.Persons.EverConsented(ctx, who.DID, r.App)
-	if err != nil {
-		return answer, err
-	}
-	return disclosure.Disclose(ctx, p.cfg.Ledger, r, disclosure.Result{DID: who.DID, Operator: r.Home, Status: who.Status,
-		Phone: who.Phone, Claims: who.Claims, Consented: consented})
+	return &disclosure.Result{DID: who.DID, Operator: p.cfg.Ledger.Operator(), Status: who.Status, Phone: who.Phone, Claims: who.Claims,
+		Consented: consented}, err
 }

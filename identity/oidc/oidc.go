@@ -186,6 +186,7 @@ func (p *Provider) routes() *http.ServeMux {
 	p.mountLink(browser)
 	p.mountOnboarding(browser)
 	p.mountApproval(browser)
+	p.mountPorting(browser)
 	browser.Handle("GET "+logoutPath, p.page(p.logout))
 	browser.Handle("POST "+logoutPath+"/confirm", p.page(p.logout))
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
@@ -239,7 +240,7 @@ func (p *Provider) Maintain(ctx context.Context) error {
 	if err := p.loadKeys(ctx); err != nil {
 		return fmt.Errorf("rotating the token keys: %w", err)
 	}
-	for _, table := range []string{"oidc_sessions", "oidc_assertions"} {
+	for _, table := range []string{"oidc_sessions", "oidc_assertions", "disclosure_referrals"} {
 		err := p.writer.Drain(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
 			p.cfg.Now().UnixMilli())
 		if err != nil {

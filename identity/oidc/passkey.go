@@ -48,6 +48,8 @@ func (u passkeyUser) WebAuthnCredentials() []webauthn.Credential { return u.cred
 type pendingKey struct {
 	Passkey person.Passkey `json:"passkey"`
 	Version uint64         `json:"version"` // of the person's record
+	// Endorsement is kept only if the passkey belongs to the operator to which the person moves.
+	Endorsement *login.Endorsement `json:"endorsement,omitempty"`
 }
 
 // A ceremony is the start of a WebAuthn ceremony. The script returns State with the credential.
@@ -155,12 +157,16 @@ func (p *Provider) verifyAssertion(ctx context.Context, encoded, message []byte)
 	if err := json.Unmarshal(passkey.Credential, &stored); err != nil {
 		return nil, a, err
 	}
+	// The library refuses a passkey whose backup eligibility has changed, as it does when a platform begins to sync it.
+	stored.Flags.BackupEligible = parsed.Response.AuthenticatorData.Flags.HasBackupEligible()
+	// The credential's id has identified the person. A ported person's passkey was created before their DID was known.
+	parsed.Response.UserHandle = nil
 	user := passkeyUser{who, []webauthn.Credential{stored}}
 	used, err := p.passkeys.ValidateLogin(user, p.ceremonyData(user, base64.RawURLEncoding.EncodeToString(login.Challenge(message))), parsed)
 	if err != nil {
 		return nil, a, reason.New(reason.BadPersonSignature, "%v", err)
 	}
-	if used.Authenticator.CloneWarning {
+	if used.Authenticator.CloneWarning && !stored.Flags.BackupEligible { // The copies of a synced passkey count separately.
 		return nil, a, reason.New(reason.BadPersonSignature, "the passkey's signature counter has gone backwards")
 	}
 	if used.Authenticator.SignCount != stored.Authenticator.SignCount {
@@ -241,7 +247,7 @@ func (p *Provider) finishRegistration(w http.ResponseWriter, r *http.Request, a 
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
 	s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient})
-	s.DID, s.NewKey = a.person.DID, &pendingKey{*passkey, a.person.Version}
+	s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: *passkey, Version: a.person.Version}
 	method := methodPhone
 	if a.key.Kind == login.Passkey {
 		method = methodPasskey
@@ -303,6 +309,10 @@ func spkiOf(cose []byte) ([]byte, error) {
 func (p *Provider) addPasskey(ctx context.Context, s *session, who *person.Person, e login.Endorsement) error {
 	if who.DID != s.DID {
 		return reason.New(reason.WrongPerson, "")
+	}
+	if s.Ask.Operator != "" {
+		s.NewKey.Endorsement = &e
+		return nil
 	}
 	ctx = audittrail.WithActor(ctx, "person:"+s.DID)
 	_, err := p.cfg.Persons.AddKey(ctx, s.DID, person.NewKey{Passkey: &s.NewKey.Passkey, Endorsement: &e})

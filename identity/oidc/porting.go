@@ -67,6 +67,9 @@ func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err 
 	if r.To != from.Name {
 		return out, reason.New(reason.PortingElsewhere, "")
 	}
+	if r.NewPasskey != nil && !matches(digest(p.permit(&r)), r.Permit) {
+		return out, reason.New(reason.PortingNotSigned, "the person has not confirmed this number, operator and key")
+	}
 	record, err := p.cfg.Persons.PortOut(ctx, &r)
 	if err != nil {
 		return out, err

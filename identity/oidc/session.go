@@ -28,7 +28,8 @@ const (
 	flowClient   flow = "client"   // an app, for itself and without a person
 	flowBrowser  flow = "browser"  // not a login, but the signed-in browser that remains of one; see signon.go
 	flowAccount  flow = "account"  // the account page
-	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey
+	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey; with ask.Operator, that operator's
+	flowPortIn   flow = "port-in"  // not a login, but the new passkey of a person who is moving here
 )
 
 // A state is a step of a session. A session only moves forward.

@@ -64,6 +64,8 @@ func (p *Provider) page(h handler) http.Handler {
 			status, topic = http.StatusForbidden, "wrong-browser"
 		case reason.KeyCoolingOff, reason.PersonKeyLimit:
 			status, topic = http.StatusForbidden, "not-allowed"
+		case reason.PortingNotSigned, reason.PortingOutdated, reason.PhoneTaken:
+			topic = "not-ported"
 		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable, reason.WebhookQueueFull:
 			status, topic = http.StatusServiceUnavailable, "unavailable"
 		}
@@ -157,6 +159,8 @@ func (p *Provider) conclude(w http.ResponseWriter, r *http.Request, s *session) 
 		return p.sendBack(w, r, s)
 	case s.Flow == flowAccount && s.State == stateApproved:
 		return p.openAccount(w, r, s)
+	case s.Flow == flowAddKey && s.State == stateApproved && s.NewKey.Endorsement != nil:
+		return p.sendToNewOperator(w, r, s)
 	}
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil

@@ -148,6 +148,8 @@ type authenticator struct {
 	id     []byte
 	key    *ecdsa.PrivateKey
 	user   any
+
+	flags, count byte // further flags, and the signature counter
 }
 
 func (o *operator) authenticator() *authenticator {
@@ -164,7 +166,7 @@ func (a *authenticator) ceremony(b *tab, url string, in object) object {
 	if !ok {
 		return begun
 	}
-	data, kind := append(digest("localhost"), 0x05, 0, 0, 0, 0), "webauthn.get"
+	data, kind := append(digest("localhost"), 0x05|a.flags, 0, 0, 0, a.count), "webauthn.get"
 	if options["user"] != nil {
 		kind = "webauthn.create"
 	}

@@ -75,6 +75,10 @@ func (s *Service) addKey(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 		if key.Endorsements, err = s.endorse(p, key.Key, *n.Endorsement); err != nil {
 			return nil, err
 		}
+		// A card could otherwise add a passkey, and remove the person's own with it at once.
+		if key.Kind == login.Passkey && n.Endorsement.By.Kind != login.Passkey && p.HasPasskey() {
+			key.CoolingOffUntil = s.now().Add(s.cfg.CoolingOff).Unix()
+		}
 	}
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error { return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey) })
 	if err != nil {
@@ -111,19 +115,30 @@ func (s *Service) endorse(p *Person, added login.Key, e login.Endorsement) ([]lo
 // RemoveKey removes a login key other than the last one, and returns the changed person.
 func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, error) {
 	p, err := s.Get(ctx, did)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	return s.removeKey(ctx, p, keyID)
+}
+
+// removeKey is RemoveKey for this version of a person. It also cancels the removals that the key has asked for.
+func (s *Service) removeKey(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
+	switch {
 	case p.Key(keyID) == nil:
 		return nil, reason.New(reason.UnknownPersonKey, "")
 	case len(p.Keys) == 1:
 		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
 	}
-	others := slices.DeleteFunc(p.Keys, func(k Key) bool { return k.ID() == keyID })
+	others := slices.DeleteFunc(slices.Clone(p.Keys), func(k Key) bool { return k.ID() == keyID })
+	for i := range others {
+		if others[i].Removal.By == keyID {
+			others[i].Removal = Removal{}
+		}
+	}
 	if p, err = s.replaceKeys(ctx, p, others, "key.remove"); err != nil {
 		return nil, err
 	}
-	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, did)
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, p.DID)
 	return p, err
 }
 

@@ -17,27 +17,37 @@ const noticeLifetime = 7 * 24 * time.Hour
 // ledger sees it, so that no interruption can leave a change of keys unannounced.
 type notices map[string]func(*store.Tx)
 
-// noticesOf prepares a notice for each key that next adds or removes. A full queue refuses a new key, but never keeps
-// a key from being removed.
+// shows reports whether a record has what a type of notice says about a key.
+func (r *Record) shows(kind, keyID string) bool {
+	key := r.Key(keyID)
+	if kind == callout.KeyRemovalScheduled {
+		return key != nil && key.Removal.By != ""
+	}
+	return (key != nil) == (kind == callout.KeyAdded)
+}
+
+// noticesOf prepares a notice for each key that next adds, removes or schedules for removal. A full queue refuses the
+// change, but never keeps a key from being removed.
 func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notices, error) {
 	var stored body // The caller may have changed p.
 	if err := json.Unmarshal(p.encoded, &stored); err != nil || s.cfg.Webhook == nil {
 		return nil, err
 	}
 	list := notices{}
-	for kind, change := range map[string][2]*Record{callout.KeyAdded: {next, &stored.Record}, callout.KeyRemoved: {&stored.Record, next}} {
-		for _, k := range change[0].Keys {
-			if change[1].Key(k.ID()) != nil {
+	for kind, keys := range map[string][]Key{callout.KeyAdded: next.Keys, callout.KeyRemoved: stored.Keys, callout.KeyRemovalScheduled: next.Keys} {
+		for _, k := range keys {
+			if stored.shows(kind, k.ID()) || !next.shows(kind, k.ID()) {
 				continue
 			}
-			data := callout.Data{Phone: p.Phone, DID: p.DID, KeyID: k.ID(), KeyKind: k.Kind, ExpiresAt: s.now().Add(noticeLifetime)}
+			data := callout.Data{Phone: p.Phone, DID: p.DID, KeyID: k.ID(), KeyKind: k.Kind, RemoveAt: k.Removal.At,
+				ExpiresAt: s.now().Add(noticeLifetime)}
 			if k.CoolingOff(s.now()) {
 				data.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0).UTC()
 			}
 			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, p.DID, callout.Event{Type: kind, Data: data})
 			if err == nil {
 				list[id] = queue
-			} else if kind == callout.KeyAdded || !is(err, reason.WebhookQueueFull) {
+			} else if kind != callout.KeyRemoved || !is(err, reason.WebhookQueueFull) {
 				return nil, err
 			}
 		}
@@ -60,5 +70,5 @@ func (s *Service) ConfirmNotice(ctx context.Context, e callout.Event) (bool, err
 	if is(err, reason.UnknownPerson) {
 		return false, nil
 	}
-	return err == nil && (p.Key(e.Data.KeyID) != nil) == (e.Type == callout.KeyAdded), err
+	return err == nil && p.shows(e.Type, e.Data.KeyID), err
 }

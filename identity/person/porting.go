@@ -34,6 +34,11 @@ type Porting struct {
 	Expiry  int64  `json:"expiry"` // Unix seconds
 	// NewCard replaces the card that signs. If it is nil, the person keeps that card.
 	NewCard *Possession `json:"new_card,omitempty"`
+	// NewPasskey is set instead if the person signs with a passkey. The request then has no Signature. It has the
+	// passkey's Endorsement, and a Permit with which the old operator recognises the other fields.
+	NewPasskey *login.Key `json:"new_passkey,omitempty"`
+	Permit     string     `json:"permit,omitempty"`
+	Registered *Passkey   `json:"-"` // NewPasskey, from the new operator's own registration ceremony
 
 	Key       login.Key       `json:"key"`
 	Signature login.Signature `json:"signature"`
@@ -41,11 +46,13 @@ type Porting struct {
 	Endorsement login.Signature `json:"endorsement,omitzero"`
 }
 
-// message returns the bytes that the person signs.
-func (r *Porting) message() []byte {
+// Message returns the bytes that a card signs.
+func (r *Porting) Message() []byte {
 	newKey := []byte{}
 	if r.NewCard != nil {
 		newKey = append(newKey, r.NewCard.SPKI...)
+	} else if r.NewPasskey != nil {
+		newKey = append(newKey, r.NewPasskey.SPKI...)
 	}
 	return append([]byte("quorate/person/porting/1\n"), ledger.Encode([]any{r.DID, r.Version, r.Phone, r.To, r.Expiry, newKey})...)
 }
@@ -55,7 +62,7 @@ func (r *Porting) Sign(card crypto.Signer) (err error) {
 	if r.Key, err = login.CardKey(card); err != nil {
 		return err
 	}
-	if r.Signature, err = login.Sign(card, r.message()); err != nil || r.NewCard == nil {
+	if r.Signature, err = login.Sign(card, r.Message()); err != nil || r.NewCard == nil {
 		return err
 	}
 	r.Endorsement, err = login.Sign(card, login.EndorsementMessage(r.DID, r.Version, r.NewCard.Key()))
@@ -65,24 +72,30 @@ func (r *Porting) Sign(card crypto.Signer) (err error) {
 // checkPorting checks a request against the person's current record, and returns the only key that they will have at
 // the new operator. The signature comes first, so that a forged request reveals nothing about the record.
 func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
+	kind, message, signature := login.Card, r.Message(), r.Signature
+	if r.NewPasskey != nil {
+		kind, message, signature = login.Passkey, login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey), r.Endorsement
+	}
 	by, err := p.match(r.Key)
 	switch {
-	case err != nil || by.Kind != login.Card || by.Verify(r.message(), r.Signature) != nil:
+	case err != nil || by.Kind != kind || by.Verify(message, signature) != nil:
 		return Key{}, reason.New(reason.PortingNotSigned, "")
 	case r.Version != p.Version || r.Phone != p.Phone || s.now().Unix() >= r.Expiry:
 		return Key{}, reason.New(reason.PortingOutdated, "")
 	case p.Status != login.Active:
 		return Key{}, reason.New(reason.PersonSuspended, "")
 	case by.CoolingOff(s.now()):
-		return Key{}, reason.New(reason.KeyCoolingOff, "the card can sign a porting request from %s",
+		return Key{}, reason.New(reason.KeyCoolingOff, "the key can sign a porting request from %s",
 			time.Unix(by.CoolingOffUntil, 0).UTC().Format(time.RFC3339))
-	case r.NewCard == nil:
+	case r.NewCard == nil && r.NewPasskey == nil:
 		return *by, nil
 	}
-	if err := r.NewCard.verify(p.Phone); err != nil {
+	key := Key{AddedAt: s.now()}
+	if r.NewPasskey != nil {
+		key.Key = *r.NewPasskey
+	} else if key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone); err != nil {
 		return Key{}, err
 	}
-	key := Key{Key: r.NewCard.Key(), AddedAt: s.now()}
 	key.Endorsements, err = s.endorse(p, key.Key, login.Endorsement{By: r.Key, Version: r.Version, Signature: r.Endorsement})
 	return key, err
 }
@@ -127,6 +140,9 @@ func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator st
 	if r.To != s.cfg.Ledger.Operator() {
 		return nil, reason.New(reason.PortingElsewhere, "it is for %.64q, and this is %s", r.To, s.cfg.Ledger.Operator())
 	}
+	if r.NewPasskey != nil && r.Registered == nil {
+		return nil, reason.New(reason.BadPersonData, "this operator has not registered the new passkey; send the person a porting link")
+	}
 	if err := s.cfg.Ledger.Refresh(ctx); err != nil {
 		return nil, err
 	}
@@ -146,7 +162,7 @@ func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator st
 	if err != nil {
 		return nil, err
 	}
-	if p.Porting == nil || !bytes.Equal(p.Porting.message(), r.message()) {
+	if p.Porting == nil || !bytes.Equal(p.Porting.Message(), r.Message()) {
 		return nil, reason.New(reason.PortingOutdated, "the person is a subscriber of %s already", r.To)
 	}
 	// If the person has used this operator's apps as a visitor, erasure must now cover their pairwise secret.
@@ -196,7 +212,7 @@ func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commi
 		if err != nil {
 			return err
 		}
-		if err := indexKey(ctx, tx, did, r.Keys[0].ID(), nil); err != nil {
+		if err := indexKey(ctx, tx, did, r.Keys[0].ID(), r.Porting.Registered); err != nil {
 			return err
 		}
 		s.cfg.Trail.Record(tx, keyChange(did, "key.port-in", r.Version))

@@ -47,7 +47,8 @@ type Key struct {
 	login.Key
 	Name    string    `json:"name,omitempty"` // for display
 	AddedAt time.Time `json:"added_at"`
-	// CoolingOffUntil is set, in Unix seconds, if the key was added without an endorsement.
+	Removal Removal   `json:"removal,omitzero"`
+	// CoolingOffUntil is set, in Unix seconds, if the key was added without an endorsement, or by a card beside a passkey.
 	CoolingOffUntil int64               `json:"cooling_off_until,omitempty"`
 	Endorsements    []login.Endorsement `json:"endorsements,omitempty"` // as in login.Proof
 }

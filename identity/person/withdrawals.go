@@ -67,14 +67,14 @@ func (s *Service) withdrawLater(ctx context.Context, list ...withdrawal) {
 }
 
 // Run deletes the subscribers who have moved to another operator or whose erasure is due, and retries the withdrawals
-// that have not reached the ledger, until ctx ends.
+// that have not reached the ledger, until ctx ends. It also removes the keys that are due.
 func (s *Service) Run(ctx context.Context) {
 	daemon.Every(ctx, s.cfg.Logger, "send withdrawals to the ledger", retryInterval, s.Maintain)
 }
 
 // Maintain does one round of Run's work.
 func (s *Service) Maintain(ctx context.Context) error {
-	return errors.Join(s.settleDepartures(ctx), s.eraseDue(ctx), s.flush(ctx))
+	return errors.Join(s.settleDepartures(ctx), s.eraseDue(ctx), s.flush(ctx), s.RemoveDueKeys(ctx))
 }
 
 // flush sends all queued withdrawals and deletes those that are done.

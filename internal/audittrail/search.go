@@ -54,6 +54,14 @@ func (t *Trail) Search(ctx context.Context, f Filter, cursor string, limit int) 
 	return t.read(ctx, where+` ORDER BY time, chain, sequence`, limit, args...)
 }
 
+// Logins returns at most limit of an actor's records with the action person.login, newest first. A nil Trail has none.
+func (t *Trail) Logins(ctx context.Context, actor string, limit int) ([]Record, error) {
+	if t == nil {
+		return nil, nil
+	}
+	return t.read(ctx, `action = 'person.login' AND actor = $1 ORDER BY time DESC`, limit, actor)
+}
+
 // Export is like Search, but returns all records in the order that Verify needs: by chain, and then by sequence.
 func (t *Trail) Export(ctx context.Context, cursor string, limit int) ([]Record, error) {
 	_, chain, sequence, err := parseCursor(cursor)

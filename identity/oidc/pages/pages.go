@@ -20,7 +20,7 @@ import (
 //go:embed assets templates texts
 var files embed.FS
 
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"frame-ancestors 'none'; base-uri 'none'"
 
 const languageCookie = "quorate-language"
@@ -94,6 +94,37 @@ type Account struct {
 	Apps     []App
 	Browsers []Browser
 	Keys     []Key
+	SignIns  []SignInRecord
+
+	OffersCredentials    bool
+	Wallets, Credentials int // how many the person has
+}
+
+// A SignInRecord is one of a person's recent sign-ins.
+type SignInRecord struct {
+	Time    time.Time
+	Origin  string // of the app; empty for the account page
+	Means   string // "card", "passkey", "session" or empty
+	Refused bool
+}
+
+// Lost helps a person who has lost their phone.
+type Lost struct {
+	SignedIn, ReadOnly bool
+	Keys               []Key
+}
+
+// Offer hands a credential offer to a wallet.
+type Offer struct {
+	URL template.URL
+	QR  string // a PNG image in base64
+}
+
+// Move asks a person whether to move to another operator.
+type Move struct {
+	Phone, To string
+	Token     string // the form returns it
+	NoPasskey bool
 }
 
 // A Browser is a browser in which the person has signed in.
@@ -121,7 +152,8 @@ type GrantedConsent struct {
 type Key struct {
 	ID, Kind, Name string
 	AddedAt        time.Time
-	Current        bool // the person used this key for the current session
+	Current        bool      // the person used this key for the current session
+	RemoveAt       time.Time // set while a removal is pending
 
 	// CoolingOffUntil is set for a new key that no earlier key endorsed. Until then, the key signs in at a lower level
 	// of assurance and cannot add or remove keys.
@@ -130,7 +162,8 @@ type Key struct {
 
 // PasskeyRegistration is the page on which a subscriber registers a passkey. The operator sends them a one-time link to it.
 type PasskeyRegistration struct {
-	Path string // URL prefix of the WebAuthn requests
+	Path    string // URL prefix of the WebAuthn requests
+	Porting bool   // the person is moving here from another operator
 }
 
 // Message is a page with a title and one paragraph.
@@ -160,6 +193,9 @@ func (Approval) template() string            { return "approval" }
 func (Waiting) template() string             { return "waiting" }
 func (Account) template() string             { return "account" }
 func (PasskeyRegistration) template() string { return "new-passkey" }
+func (Lost) template() string                { return "lost" }
+func (Offer) template() string               { return "offer" }
+func (Move) template() string                { return "move" }
 func (Message) template() string             { return "message" }
 
 // Languages returns the supported language tags. The first is the default.

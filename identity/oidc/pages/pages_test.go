@@ -3,6 +3,8 @@ package pages
 import (
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -44,5 +46,25 @@ func TestRender(t *testing.T) {
 		if policy := w.Header().Get("Content-Security-Policy"); !strings.Contains(policy, "frame-ancestors 'none'") {
 			t.Errorf("the content security policy is %q", policy)
 		}
+	}
+}
+
+func TestBrand(t *testing.T) {
+	logo := filepath.Join(t.TempDir(), "logo.png")
+	if err := os.WriteFile(logo, []byte("image"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, brand := range []Brand{{HelpURL: "javascript:alert(1)"}, {Logo: logo + ".png"}, {Logo: "pages.go"}} {
+		if _, err := New(brand); err == nil {
+			t.Errorf("accepted %+v", brand)
+		}
+	}
+	renderer, err := New(Brand{Logo: logo})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := httptest.NewRecorder()
+	if renderer.ServeLogo(w, nil); w.Body.String() != "image" || w.Header().Get("Content-Type") != "image/png" {
+		t.Errorf("the logo is %q, with the headers %v", w.Body, w.Header())
 	}
 }

@@ -169,6 +169,9 @@ func printResult(w io.Writer, r *disclosure.Result) {
 	for _, name := range slices.Sorted(maps.Keys(r.Claims)) {
 		printField(w, "claim", fmt.Sprintf("%s=%v", name, r.Claims[name]))
 	}
+	if r.DID == "" { // A preview names only the home operator of a visitor.
+		return
+	}
 	if r.Consented {
 		printField(w, "app", r.Operator+" holds this person's consent to the app")
 	} else {

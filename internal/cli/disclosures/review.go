@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
@@ -25,6 +27,11 @@ type view struct {
 	*disclosure.Request
 	Status  string `json:"status"`
 	Subject string `json:"sub,omitempty"` // known only from a request file
+	// Preview is what the regulator would learn, as the admin's own service reports it. NoPreview says why it is missing.
+	Preview   *disclosure.Result `json:"preview,omitempty"`
+	NoPreview string             `json:"no_preview,omitempty"`
+
+	opening disclosure.Opening
 }
 
 // load returns the verified request that an argument names, which is an id or a request file.
@@ -43,7 +50,7 @@ func load(ctx context.Context, c *client.Client, name string) (*view, error) {
 	if isFile && !r.Opens(opening) {
 		return nil, reason.New(reason.DisclosureMismatch, "the sub or the salt in %s differs", name)
 	}
-	return &view{Request: r, Subject: opening.Subject}, nil
+	return &view{Request: r, Subject: opening.Subject, opening: opening}, nil
 }
 
 // printField prints a line, unless the value is empty.
@@ -67,19 +74,41 @@ func (v *view) print(w io.Writer) {
 	printField(w, "approved by", strings.Join(v.Approvals, ", "))
 	printField(w, "expires", expiryOf(v.Request))
 	printField(w, "status", v.Status)
+	if v.Preview != nil {
+		cli.PrintLine(w, "")
+		cli.PrintLine(w, "If you approve, the regulator learns:")
+		printResult(w, v.Preview)
+	} else {
+		printField(w, "person", "not shown: "+v.NoPreview)
+	}
+}
+
+// preview asks an operator's service whom the request concerns.
+func (v *view) preview(ctx context.Context, svc *cli.Service) {
+	api, err := svc.Client()
+	if err == nil {
+		err = api.Call(ctx, http.MethodPost, signin.PreviewPath, v.opening, &v.Preview)
+	}
+	if err != nil {
+		v.NoPreview = err.Error()
+	}
 }
 
 func newShow() *cobra.Command {
 	var remote cli.Remote
+	var svc cli.Service
 	cmd := &cobra.Command{
-		Use:   "show ID|FILE [--json]",
+		Use:   "show ID|FILE [--service FILE] [--json]",
 		Short: "Show a request before you approve it",
 		Long: `Show a request, and verify it against the log. With a request file, also verify and show the sub. The approvals are
-reported by the node and are not verified.`,
+reported by the node and are not verified.
+
+With --service, also show whom you would disclose. The app's operator needs the request file for that.`,
 		Example: "  quorate disclosure show case-17.request",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
 	remote.Flags(cmd)
+	svc.Flags(cmd)
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := remote.Client()
@@ -97,6 +126,7 @@ reported by the node and are not verified.`,
 		if len(reported) == 1 {
 			v.Approvals = reported[0].Approvals
 		}
+		v.preview(cmd.Context(), &svc)
 		if v.Status = v.Request.Status(time.Now()); *asJSON {
 			return cli.PrintJSON(cmd.OutOrStdout(), v)
 		}

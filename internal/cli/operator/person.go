@@ -35,6 +35,7 @@ func newPerson() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newPersonEnrol(), newPersonImport(), newPersonList(), newPersonUpdate(), newPersonReport(), newPortIn(),
+		newPortingLink(),
 		newPersonRoute("show", "Show a person's status, claims, keys and pseudonyms"),
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),

@@ -5,12 +5,14 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/identity/esim"
+	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/input"
@@ -123,5 +125,26 @@ app. After an interruption, run the command again.`,
 		}
 		view := new(persons.View)
 		return view, a.client.Call(a.ctx, http.MethodPost, signin.PortInPath, r, view)
+	})
+}
+
+func newPortingLink() *cobra.Command {
+	var arrival signin.Arrival
+	cmd := &cobra.Command{
+		Use:   "porting-link NUMBER --from OPERATOR [--json]",
+		Short: "Create a link with which a person ports with a passkey",
+		Long: `Print a link for a subscriber of another operator who has a passkey there. They open it, create a passkey here, and
+confirm the move at their operator. The link lasts 24 hours. Check who the person is first, and give the link only to
+them. Never send it through the old operator, for example by SMS to the number.`,
+		Example: `  quorate person porting-link +8613800000001 --from op-one --service "$OP_TWO_SERVICE"`,
+		Args:    cli.Args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().StringVar(&arrival.From, "from", "", "the short name of the person's current operator")
+	return callCommand(cmd, signin.PortingLinkPath, &arrival, func(args []string) error {
+		arrival.Phone = args[0]
+		return cli.Needs(map[string]string{"from": arrival.From})
+	}, func(w io.Writer, link oidc.PasskeyLink) error {
+		_, err := fmt.Fprintln(w, link.URL)
+		return err
 	})
 }

@@ -50,6 +50,7 @@ func testServices(p *personTest) {
 	s.refuseUnknownSub()
 	request := s.discloseAcrossOperators()
 
+	s.quorate("", 0, "/port-in#", "person", "porting-link", erin, "--from", "op-two")
 	s.quorate("n\n", 1, "nothing was signed", "sim", "port", "--card", p.file("e.card"), "--to", "op-one", "--out", p.file("e.port"))
 	s.quorate("y\n", 0, "Move "+erin+" from op-two to op-one?", "sim", "port", "--card", p.file("e.card"), "--to", "op-one",
 		"--new-card", p.file("e2.card"), "--out", p.file("e.port"))
@@ -125,6 +126,11 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	var shown disclosure.Request
 	s.decode(s.quorate("", 0, s.sub, "disclosure", "show", request, "--json"), &shown)
 
+	if out := s.quorate("", 0, "op-two", "disclosure", "show", request, "--service", s.OpOne.AdminFile()); strings.Contains(out, s.did) {
+		s.t.Errorf("the admins of the app's operator see a visitor:\n%s", out)
+	}
+	s.quorate("", 0, "disclosure-mismatch", "disclosure", "show", request, "--service", s.OpTwo.AdminFile())
+
 	// Neither a service key, nor one admin, nor the admins of the home operator can approve for op-one.
 	s.approve(1, "not-authorised", request, "op-one", "service.key")
 	s.approve(1, "requires 2 admin signatures", request, "op-one", "admin-1.key")
@@ -141,6 +147,7 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	}
 	s.fetch(1, "the admins of op-two must run", request)
 	s.quorate("", 0, "pending: op-two must approve", "disclosure", "list")
+	s.quorate("", 0, "name=Erin Okafor", "disclosure", "show", shown.ID, "--service", s.OpTwo.AdminFile())
 
 	offer := s.file("approval.offer")
 	s.quorate("", 0, offer, "disclosure", "approve", shown.ID, "--signer", s.key("op-two", "admin-1.key"), "--offer", offer)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
@@ -33,6 +34,20 @@ const PortInPath = persons.Path + "port-in"
 
 // RenewStatementsPath is the admin route that returns a numbers.Renewal.
 const RenewStatementsPath = persons.NumbersPath + "renew"
+
+// PortingLinkPath is the admin route that begins a porting with a passkey. POST takes an Arrival and returns an
+// oidc.PasskeyLink.
+const PortingLinkPath = persons.Path + "porting-link"
+
+// An Arrival names a person who wants to move here.
+type Arrival struct {
+	Phone string `json:"phone"` // E.164
+	From  string `json:"from"`  // the short name of their current operator
+}
+
+// PreviewPath is the admin route that says whom a disclosure request concerns. POST takes a disclosure.Opening and returns
+// a disclosure.Result.
+const PreviewPath = "/admin/disclosures/preview"
 
 // HowToEnable tells an operator how to switch login on.
 const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/guides/operator/README.md shows`
@@ -120,6 +135,17 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 		})
 	add(api, on, persons.Route(RenewStatementsPath, "number.renew", "Obtain the statements about ported numbers that are due.", false),
 		func(ctx context.Context, _ struct{}) (numbers.Renewal, error) { return provider.RenewStatements(ctx) })
+	add(api, on, persons.Route(PreviewPath, "disclosure.preview", "Show whom a regulator's request concerns.", false),
+		func(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
+			if login.ValidID(o.ID) {
+				admin.Target(ctx, "disclosure:"+o.ID)
+			}
+			return provider.PreviewDisclosure(ctx, o)
+		})
+	add(api, on, persons.Route(PortingLinkPath, "person.porting-link", "Create a link with which a person ports with a passkey.", false),
+		func(_ context.Context, a Arrival) (*oidc.PasskeyLink, error) {
+			return provider.NewPortingLink(a.Phone, a.From)
+		})
 	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
 		func(ctx context.Context, r person.Porting) (*persons.View, error) {
 			if _, err := login.PersonID(r.DID); err == nil {

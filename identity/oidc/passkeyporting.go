@@ -1,0 +1,214 @@
+package oidc
+
+// This file lets a person port with a passkey, which works only on its own operator's pages.
+//
+// The new operator identifies its customer and gives them a link. They create a passkey there. Their browser takes its
+// public key to the old operator, where their old passkey endorses it, and brings the endorsement back. The new operator
+// uses only the key that it has registered in that browser, so the old operator cannot substitute another.
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+const (
+	portInPath  = "/port-in"      // at the new operator
+	portOutPath = "/account/port" // at the old operator
+	typeMove    = "quorate-move+jwt"
+
+	arrivalCookie   = "arrival"   // the secret of a session of flowPortIn, and the link's token
+	departureCookie = "departure" // a move that the person has yet to confirm
+	moveLifetime    = time.Hour   // from the creation of the new passkey
+)
+
+// A move is what one operator remembers about a porting. The browser holds it, with a MAC.
+type move struct {
+	Operator string     `json:"operator"`        // the other one
+	Phone    string     `json:"phone,omitempty"` // at the new operator
+	Key      *login.Key `json:"key,omitempty"`   // the new passkey, at the old operator
+	Expiry   time.Time  `json:"expiry"`
+}
+
+func encodeJSON(v any) string {
+	data, _ := json.Marshal(v) // The types of this file always encode.
+	return base64.RawURLEncoding.EncodeToString(data)
+}
+
+func decodeJSON(text string, v any) bool {
+	data, err := base64.RawURLEncoding.DecodeString(text)
+	return err == nil && json.Unmarshal(data, v) == nil
+}
+
+// stamp adds a MAC to a move in the form of encodeJSON. The kind is the name of its cookie.
+func (p *Provider) stamp(kind, content string) string {
+	return content + "." + keyedHash(p.keys.Load().cookie, kind+"/"+content)
+}
+
+// moveIn returns the move in a result of stamp, or reason.PortingOutdated.
+func (p *Provider) moveIn(kind, token string) (m move, err error) {
+	content, _, _ := strings.Cut(token, ".")
+	if !matches(digest(p.stamp(kind, content)), token) || !decodeJSON(content, &m) || !p.cfg.Now().Before(m.Expiry) {
+		return move{}, reason.New(reason.PortingOutdated, "the link is wrong or has expired")
+	}
+	return m, nil
+}
+
+// NewPortingLink returns the link with which the holder of a number moves here from another operator. The caller must
+// have checked that the recipient is that person.
+func (p *Provider) NewPortingLink(number, from string) (*PasskeyLink, error) {
+	if p.passkeys == nil || !phonePattern.MatchString(number) {
+		return nil, reason.New(reason.BadRequest, "the link needs a number in E.164 form, and an issuer with a host name")
+	}
+	if _, err := p.other(from); err != nil {
+		return nil, err
+	}
+	m := move{Operator: from, Phone: number, Expiry: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Second)}
+	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expiry: m.Expiry}, nil
+}
+
+func (p *Provider) mountPorting(mux *http.ServeMux) {
+	if p.passkeys == nil {
+		return
+	}
+	mux.HandleFunc("GET "+portInPath, func(w http.ResponseWriter, r *http.Request) {
+		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: portInPath, Porting: true})
+	})
+	mux.Handle("POST "+portInPath+"/options", serveJSON(p, p.beginArrival))
+	mux.Handle("POST "+portInPath, p.script(p.registerArrival))
+	mux.Handle("GET "+portOutPath, p.page(p.receiveMove))
+	mux.Handle("POST "+portOutPath, p.page(p.confirmMove))
+	mux.Handle("GET "+portInPath+"/return", p.page(p.finishArrival))
+}
+
+// newcomer stands in for the person, whose DID the new operator does not know yet.
+func (m move) newcomer() *person.Person {
+	return &person.Person{DID: encodeJSON(m), Record: person.Record{Phone: m.Phone}}
+}
+
+func (p *Provider) beginArrival(ctx context.Context, in ceremonyResult) (*ceremony, error) {
+	m, err := p.moveIn(arrivalCookie, in.Link)
+	if err != nil {
+		return nil, err
+	}
+	options, err := p.creationOptions(ctx, m.newcomer())
+	if err != nil {
+		return nil, err
+	}
+	options.Challenge = linkChallenge(in.Link)
+	return &ceremony{Options: options}, nil
+}
+
+// registerArrival keeps the new passkey for this browser, and sends the browser to the old operator.
+func (p *Provider) registerArrival(w http.ResponseWriter, r *http.Request) error {
+	var in ceremonyResult
+	if err := readJSON(r, &in); err != nil {
+		return err
+	}
+	m, err := p.moveIn(arrivalCookie, in.Link)
+	if err != nil {
+		return err
+	}
+	old, err := p.other(m.Operator)
+	if err := cmp.Or(err, p.sessions.countApproval(m.Phone)); err != nil {
+		return err
+	}
+	passkey, err := p.verifyRegistration(passkeyUser{Person: m.newcomer()}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	if err != nil {
+		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
+	}
+	s := p.sessions.draft(flowPortIn, ask{})
+	secret, hash := s.newToken()
+	s.Secret, s.NewKey = hash, &pendingKey{Passkey: *passkey}
+	s.advance(stateIssued, p.cfg.Now().Add(moveLifetime))
+	sealed, err := p.seal(typeMove, old.Name, passkey.Key)
+	if err := cmp.Or(err, p.sessions.save(r.Context(), s)); err != nil {
+		return err
+	}
+	p.setCookie(w, p.siteCookie(arrivalCookie), secret+"~"+in.Link, "/", moveLifetime)
+	p.reply(w, map[string]string{"next": old.Issuer + portOutPath + "?request=" + sealed + "&lang=" + p.pages.Language(r)}, nil)
+	return nil
+}
+
+// receiveMove remembers another operator's request. The account page shows it once the person has signed in.
+func (p *Provider) receiveMove(w http.ResponseWriter, r *http.Request) error {
+	var key login.Key
+	to, err := p.open(typeMove, r.FormValue("request"), &key)
+	if err := cmp.Or(err, key.Check()); err != nil {
+		return err
+	}
+	m := move{Operator: to.Name, Key: &key, Expiry: p.cfg.Now().Add(moveLifetime)}
+	p.setCookie(w, p.siteCookie(departureCookie), p.stamp(departureCookie, encodeJSON(m)), "/", moveLifetime)
+	http.Redirect(w, r, accountPath+"?lang="+p.pages.Language(r), http.StatusSeeOther)
+	return nil
+}
+
+// confirmMove asks the person to endorse the new passkey, or drops the move. The form repeats the move that it showed,
+// because another tab may have replaced the cookie.
+func (p *Provider) confirmMove(w http.ResponseWriter, r *http.Request) error {
+	p.setCookie(w, p.siteCookie(departureCookie), "", "/", -time.Second)
+	m, err := p.moveIn(departureCookie, r.PostFormValue("move"))
+	if err != nil {
+		http.Redirect(w, r, accountPath, http.StatusSeeOther)
+		return nil
+	}
+	return p.managing(func(w http.ResponseWriter, r *http.Request, a *account) error {
+		s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient, Operator: m.Operator})
+		s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: person.Passkey{Key: *m.Key}, Version: a.person.Version}
+		if err := p.askPerson(r.Context(), s, methodPasskey, "", nil); err != nil {
+			return err
+		}
+		return p.begin(w, r, s, "")
+	})(w, r)
+}
+
+// permit returns the old operator's MAC of a request. A passkey's endorsement names neither an operator nor a time.
+func (p *Provider) permit(r *person.Porting) string {
+	return keyedHash(p.keys.Load().cookie, string(r.Message()))
+}
+
+// sendToNewOperator returns the browser to the new operator with the request, but without the number and the new key.
+func (p *Provider) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *session) error {
+	who, err1 := p.cfg.Persons.Get(r.Context(), s.DID)
+	to, err2 := p.other(s.Ask.Operator)
+	if err := cmp.Or(err1, err2); err != nil {
+		return err
+	}
+	e := s.NewKey.Endorsement
+	request := person.Porting{DID: s.DID, Version: e.Version, Phone: who.Phone, To: to.Name, Expiry: p.cfg.Now().Add(moveLifetime).Unix(),
+		NewPasskey: &s.NewKey.Passkey.Key, Key: e.By, Endorsement: e.Signature}
+	request.Permit = p.permit(&request)
+	request.Phone, request.NewPasskey = "", nil
+	http.Redirect(w, r, to.Issuer+portInPath+"/return?request="+encodeJSON(request), http.StatusSeeOther)
+	return nil
+}
+
+// finishArrival takes the person over, with the link's number and the passkey that this browser has registered.
+func (p *Provider) finishArrival(w http.ResponseWriter, r *http.Request) error {
+	secret, link, _ := strings.Cut(cookie(r, p.siteCookie(arrivalCookie)), "~")
+	s, err := p.sessions.bySecret(r.Context(), flowPortIn, secret)
+	if err != nil {
+		return err
+	}
+	var request person.Porting
+	m, err := p.moveIn(arrivalCookie, link)
+	if err != nil || !decodeJSON(r.FormValue("request"), &request) {
+		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
+	}
+	request.Phone, request.NewCard, request.NewPasskey, request.Registered = m.Phone, nil, &s.NewKey.Passkey.Key, &s.NewKey.Passkey
+	if _, err := p.PortIn(audittrail.WithActor(r.Context(), "porting-link"), &request); err != nil {
+		return err
+	}
+	p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "ported", Next: accountPath})
+	return nil
+}

@@ -1,0 +1,81 @@
+package oidc
+
+// This file has the parts of the account page with which a person notices misuse, and recovers from it.
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const shownSignIns = 10
+
+// signInsOf returns a person's recent sign-ins from the audit trail, including those that they refused.
+func (p *Provider) signInsOf(ctx context.Context, did string) (list []pages.SignInRecord, err error) {
+	records, err := p.cfg.Trail.Logins(ctx, "person:"+did, shownSignIns)
+	for _, r := range records {
+		entry := pages.SignInRecord{Time: r.Time, Refused: r.Result != audittrail.OK}
+		if app, _, err := apps.Find(p.cfg.Ledger, strings.TrimPrefix(r.Target, "app:")); err == nil {
+			entry.Origin = app.Origin
+		}
+		switch {
+		case strings.Contains(r.Detail, "method=session"):
+			entry.Means = "session"
+		case strings.Contains(r.Detail, "method="+methodPasskey):
+			entry.Means = "passkey"
+		case strings.Contains(r.Detail, "method="):
+			entry.Means = "card"
+		}
+		list = append(list, entry)
+	}
+	return list, err
+}
+
+// showLost explains what to do about a lost phone. It needs no login, because the person may have no key left.
+func (p *Provider) showLost(w http.ResponseWriter, r *http.Request) error {
+	var page pages.Lost
+	switch a, err := p.account(r); {
+	case err == nil:
+		page = pages.Lost{SignedIn: true, ReadOnly: a.key.CoolingOff(p.cfg.Now()), Keys: p.keysOf(a)}
+	case !is(err, reason.LoginEnded):
+		return err
+	}
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
+}
+
+// reportLost removes the chosen keys, ends all of the person's logins but this visit, and revokes their credentials. A
+// step that fails does not keep the others from running.
+func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) error {
+	did := a.person.DID
+	failures := []error{r.ParseForm()}
+	for _, id := range r.PostForm["key"] {
+		if a.person.Key(id) != nil { // The person may be repeating the request.
+			failures = append(failures, p.cfg.Persons.RemoveOwnKey(ctx, did, a.key, id))
+		}
+	}
+	all, err := p.sessions.of(ctx, did)
+	for _, s := range all {
+		if s.id != a.session.id {
+			failures = append(failures, p.sessions.delete(ctx, s))
+		}
+	}
+	return errors.Join(append(failures, err, p.revokeCredentials(ctx, r, a),
+		p.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.lost-phone", Target: "person:" + did, Result: audittrail.OK}))...)
+}
+
+func (p *Provider) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {
+	if p.wallets != nil {
+		_, err = p.wallets.Revoke(ctx, a.person.DID)
+	}
+	if is(err, reason.WithdrawalPending) {
+		return nil
+	}
+	return err
+}

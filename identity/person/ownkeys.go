@@ -1,0 +1,103 @@
+package person
+
+// This file has the changes that a person makes to their own keys.
+//
+// A site can relay a matching code or a SIM's prompt, and so act with a person's card. It cannot do that with a passkey.
+// A card therefore removes a passkey only after the cooling-off period, in which the person can object.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// A Removal is the pending removal of a passkey. It lapses if the card that asked for it is removed first.
+type Removal struct {
+	At time.Time `json:"at"`
+	By string    `json:"by"` // the card's id
+}
+
+// HasPasskey reports whether one of the keys is a passkey.
+func (r *Record) HasPasskey() bool {
+	return slices.ContainsFunc(r.Keys, func(k Key) bool { return k.Kind == login.Passkey })
+}
+
+// RemoveOwnKey removes a key, or schedules that, for a person who has signed in with the key by. That key always stays,
+// so that a key that can manage the account remains.
+func (s *Service) RemoveOwnKey(ctx context.Context, did string, by *Key, keyID string) error {
+	p, err := s.Get(ctx, did)
+	if err != nil {
+		return err
+	}
+	switch key := p.Key(keyID); {
+	case key == nil || p.Key(by.ID()) == nil:
+		return reason.New(reason.UnknownPersonKey, "")
+	case by.CoolingOff(s.now()):
+		return reason.New(reason.KeyCoolingOff, "")
+	case keyID == by.ID():
+		return reason.New(reason.PersonKeyLimit, "a key cannot remove itself")
+	case by.Kind == login.Passkey || key.Kind != login.Passkey || key.CoolingOff(s.now()):
+		_, err = s.removeKey(ctx, p, keyID)
+		return err
+	}
+	removal := Removal{At: s.now().Add(s.cfg.CoolingOff), By: by.ID()}
+	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_key_removals (did, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`, did, removal.At.UnixMilli())
+	if err != nil {
+		return err
+	}
+	return s.editKey(ctx, p, keyID, "key.schedule-removal", func(k *Key) { k.Removal = cmp.Or(k.Removal, removal) })
+}
+
+// KeepKey cancels the pending removal of a key.
+func (s *Service) KeepKey(ctx context.Context, p *Person, keyID string) error {
+	return s.editKey(ctx, p, keyID, "key.keep", func(k *Key) { k.Removal = Removal{} })
+}
+
+// RenameKey sets the name of a key, which has at most 100 bytes.
+func (s *Service) RenameKey(ctx context.Context, p *Person, keyID, name string) error {
+	if len(name) > 100 {
+		return reason.New(reason.BadPersonData, "a key's name has at most 100 bytes")
+	}
+	return s.editKey(ctx, p, keyID, "key.rename", func(k *Key) { k.Name = name })
+}
+
+// editKey publishes a record in which edit has changed a key's name or removal. Apps do not see that as a change of keys.
+func (s *Service) editKey(ctx context.Context, p *Person, keyID, action string, edit func(*Key)) error {
+	next := p.Record
+	next.Keys = slices.Clone(p.Keys)
+	key := next.Key(keyID)
+	if key == nil {
+		return reason.New(reason.UnknownPersonKey, "")
+	}
+	if edit(key); key.Name == p.Key(keyID).Name && key.Removal == p.Key(keyID).Removal {
+		return nil
+	}
+	_, err := s.publish(ctx, p, next, action)
+	return err
+}
+
+// RemoveDueKeys completes the removals whose time has come. Those of a suspended person wait. Run calls it regularly.
+func (s *Service) RemoveDueKeys(ctx context.Context) error {
+	now := s.now()
+	dids, failed := store.Collect(ctx, s.cfg.DB, store.Single[string], `SELECT DISTINCT did FROM person_key_removals JOIN persons USING (did)
+		WHERE due <= $1 AND suspended = 0`, now.UnixMilli())
+	for _, did := range dids {
+		p, err := s.Get(ctx, did)
+		for err == nil {
+			i := slices.IndexFunc(p.Keys, func(k Key) bool { return k.Removal.By != "" && !now.Before(k.Removal.At) })
+			if i < 0 {
+				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`, did, now.UnixMilli())
+				break
+			}
+			p, err = s.removeKey(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+		}
+		failed = cmp.Or(failed, err)
+	}
+	return failed
+}
