@@ -152,7 +152,7 @@ func (c *Config) CheckFiles() (err error) {
 	if c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != "" {
 		_, err = readCertificates(c.Path(c.ForwardAuth.ProxyCertificates))
 	}
-	return errors.Join(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes))
+	return errors.Join(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
 }
 
 func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }

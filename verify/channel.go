@@ -64,5 +64,5 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 	case set.Number != 1 || !slices.Equal(set.Names(), c.Members):
 		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v", set.Names(), c.Members)
 	}
-	return &Further{Channel: *c, Set: set, Policy: set.PolicyUntil(0, p.Policy().Expires), Private: founding.Private, Leaf: at.Index}, nil
+	return &Further{Channel: *c, Set: set, Policy: set.PolicyOfKind(p.Policy().PostQuantum(), 0, p.Policy().Expires), Private: founding.Private, Leaf: at.Index}, nil
 }

@@ -23,6 +23,7 @@ const vectorFiles = "../testdata/vectors"
 // written are the vectors that are kept as files, for verifiers in other languages, by the name of their directory.
 var written = map[string]string{
 	"good":                 "good",
+	"post-quantum":         postQuantumPrefix + "good",
 	"good-7-members":       "good: 7 members",
 	"good-resumed":         "good: resumed, in the second chunk",
 	"revoked":              "revoked, in the second chunk",

@@ -62,6 +62,7 @@ func python(t *testing.T, vectors []vector, first bool, sources ...string) [][][
 		t.Logf("%v: %s", err, out)
 		testtier.Missing(t, "python3-cryptography")
 	}
+	vectors = slices.DeleteFunc(append([]vector{}, vectors...), func(v vector) bool { return strings.HasPrefix(v.Name, postQuantumPrefix) })
 	in, err := json.Marshal(map[string]any{"Vectors": vectors, "Sources": append([]string{}, sources...), "First": first})
 	must(t, err)
 	cmd := exec.Command(name, "-c", driver)
@@ -101,6 +102,9 @@ console.log(JSON.stringify(wrong));
 // javaScript asks the verifier in JavaScript; it skips the test where there is no Node, but not in CI.
 func javaScript(t *testing.T, vectors []vector) [][2]string {
 	t.Helper()
+	if _, err := os.Stat("../testdata/verifier/node_modules/@noble/post-quantum"); err != nil {
+		testtier.Missing(t, "npm's @noble/post-quantum")
+	}
 	return runNode(t, jsDriver, inJavaScript, vectors)
 }
 

@@ -56,7 +56,8 @@ func (t *Trust) Usable(now time.Time) error {
 //
 // Signatures alone do not prove that a set took effect. Members sign a set when they vote for it, and the proposal can
 // still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
-// file's own set.
+// file's own set. A post-quantum policy needs that proof for every set, with the ML-DSA cosignatures of the set before;
+// see [ledger.PostQuantumProofs].
 //
 // If the policy file leaves out suspended members, their cosignatures count again only once the other members have
 // cosigned an epoch that shows them restored. Follow never leaves out further members; only a new policy does.
@@ -70,13 +71,23 @@ func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
 	if next.before != nil {
 		next.before = next.before.Without(suspended)
 	}
-	if len(next.links) == 1 && (suspended == nil || len(way.Epoch) == 0) {
+	epoch := way.Epoch
+	if t.file.PostQuantum() {
+		if epoch, err = next.checkHandovers(way.Epoch); err != nil {
+			return nil, err
+		}
+		if len(epoch) == 0 {
+			next.epoch = way.Epoch
+			return next, nil
+		}
+	}
+	if len(next.links) == 1 && (suspended == nil || len(epoch) == 0) {
 		return next, nil
 	}
-	if len(way.Epoch) == 0 {
+	if len(epoch) == 0 {
 		return nil, reason.New(reason.MemberSetNotInForce, "the chain has no epoch to prove that member set %d took effect", next.set.Number)
 	}
-	e, err := LastEpoch(handover{next}, way.Epoch)
+	e, err := LastEpoch(handover{next}, epoch)
 	if err != nil {
 		return nil, reason.New(reason.MemberSetNotInForce, "invalid epoch for member set %d: %v", next.set.Number, err)
 	}
@@ -131,14 +142,15 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	if no != nil {
 		return nil, no
 	}
+	postQuantum := base.PostQuantum()
 	log, ok := sets[0].LogOf(base.Origin)
-	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].Policy(log).Without(base.Suspended)) {
+	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].PolicyOfKind(postQuantum, log, 0).Without(base.Suspended)) {
 		return nil, reason.New(reason.BadPolicy, "the policy's keys do not match the member set that it names")
 	}
 	last := sets[len(sets)-1]
-	out := &Trust{file: base, newest: last.PolicyUntil(log, base.Expires), set: last, links: links[len(links)-len(sets):]}
+	out := &Trust{file: base, newest: last.PolicyOfKind(postQuantum, log, base.Expires), set: last, links: links[len(links)-len(sets):]}
 	if len(sets) > 1 {
-		out.before = sets[len(sets)-2].Policy(log)
+		out.before = sets[len(sets)-2].PolicyOfKind(postQuantum, log, 0)
 	}
 	return out, out.newest.Check()
 }

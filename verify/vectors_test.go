@@ -195,6 +195,7 @@ func (s *suite) make(t testing.TB) {
 	s.policies()
 	s.terms()
 	s.logs()
+	s.vectors = append(s.vectors, postQuantumVectors(t, s.vectors)...)
 	slices.SortStableFunc(s.vectors, func(a, b vector) int { return strings.Compare(a.Name, b.Name) })
 }
 

@@ -140,6 +140,9 @@ type publishFigures struct {
 	ReceiptVerifyUS float64 `json:"receipt_verify_us"`
 	ResidentMiB     float64 `json:"resident_mib"`
 
+	PostQuantumBytes int     `json:"post_quantum_receipt_bytes"`
+	PostQuantumMS    float64 `json:"post_quantum_delay_ms"` // the longest of five
+
 	Stages []stage `json:"stages"` // from the CPU profile of an extra turn
 }
 
@@ -161,6 +164,7 @@ func (r *publishFigures) table(out io.Writer) {
 	row("one bare Raft commit", "%.1f ms", r.RaftCommitMS)
 	row("ratio", "%.1f", r.ReceiptLatencyRatio)
 	row("receipt", "%d bytes, verified in %.0f us", r.ReceiptBytes, r.ReceiptVerifyUS)
+	row("post-quantum receipt", "%d bytes, at most %.0f ms after finality", r.PostQuantumBytes, r.PostQuantumMS)
 	row("resident memory", "%.0f MiB", r.ResidentMiB)
 	row("", "")
 	row("WHERE THE TIME GOES", "SHARE")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -43,6 +44,9 @@ func (b *publishBench) run() (r *publishFigures, err error) {
 	r.ResidentMiB = residentMiB()
 	if err := b.latency(r); err != nil {
 		return nil, fmt.Errorf("measuring latency: %w", err)
+	}
+	if err := b.postQuantum(r); err != nil {
+		return nil, fmt.Errorf("measuring post-quantum receipts: %w", err)
 	}
 	return r, nil
 }
@@ -176,6 +180,35 @@ func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
 	wg.Wait()
 	n := len(ders)
 	return float64(n) / time.Since(begin).Seconds(), (processorTime() - worked) / time.Duration(n), errors.Join(errs...)
+}
+
+// postQuantum measures the longest time from a certificate's finality to its verified post-quantum receipt.
+func (b *publishBench) postQuantum(r *publishFigures) error {
+	c, err := client.New(client.Config{Nodes: []string{b.running[0].URL}, Policy: b.consortium.Set.PolicyOfKind(true, 0, 0)})
+	if err != nil {
+		return err
+	}
+	ders, err := b.devices(5)
+	if err != nil {
+		return err
+	}
+	for _, der := range ders {
+		raw, err := b.transaction([][]byte{der})
+		if err != nil {
+			return err
+		}
+		res, err := b.submit(0, raw)
+		if err != nil {
+			return err
+		}
+		begin := time.Now()
+		found, err := c.Receipts(b.ctx, []uint64{res.Verdicts[0].Leaf}, [][]byte{der})
+		if err != nil {
+			return err
+		}
+		r.PostQuantumMS, r.PostQuantumBytes = max(r.PostQuantumMS, 1000*time.Since(begin).Seconds()), len(found[0].Receipt)
+	}
+	return nil
 }
 
 // latency alternates between one bare Raft commit and one publication on the idle consortium. It also times the

@@ -15,6 +15,7 @@ var stages = []struct {
 	marks []string // substrings of a function's full name
 }{
 	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
+	{"second cosignature (ML-DSA)", []string{"node.(*Node).collectPostQuantum", "node.(*Node).gather", "node.(*Node).peerMLDSA"}},
 	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
 	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Cosign", "tlog.SignCheckpoint", "tlog.(*Policy).Verify"}},
 	{"index", []string{"node.(*store).commit", "cockroachdb/pebble"}},

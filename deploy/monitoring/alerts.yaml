@@ -42,6 +42,24 @@ groups:
         annotations:
           summary: Too few members cosign {{ $labels.channel }}, so OCSP will soon answer tryLater
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateanswersgrowstale
+      - alert: QuoratePostQuantumLags
+        expr: quorate_post_quantum_lag_seconds > 10
+        for: 1m
+        annotations:
+          summary: No quorum has cosigned {{ $labels.channel }} with ML-DSA for {{ $value }} s
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratepostquantumlags
+      - alert: QuoratePostQuantumMemberMissing
+        expr: quorate_post_quantum_missing_members > 0
+        for: 15m
+        annotations:
+          summary: "{{ $value }} members of {{ $labels.channel }} give no ML-DSA cosignature"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratepostquantummembermissing
+      - alert: QuoratePostQuantumChangeUnproved
+        expr: quorate_post_quantum_unproved_changes > 0
+        for: 2m
+        annotations:
+          summary: Post-quantum trust policies cannot follow a change of the members of {{ $labels.channel }}
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratepostquantumchangeunproved
       - alert: QuorateNotFinal
         expr: quorate_lag_blocks > 4
         for: 1m

@@ -199,3 +199,15 @@ func TestFreeRADIUS(t *testing.T) {
 		eapol_test -c supplicant.conf -p $PORT -s testing -t 3 | tail -n 1 || cat radius.log`,
 		admitted: `SUCCESS ok$`, refused: `FAILURE.*certificate revoked`, unknown: `FAILURE.*unknown CA`})
 }
+
+// TestPostQuantumPolicy runs a gateway whose trust policy accepts only ML-DSA cosignatures.
+func TestPostQuantumPolicy(t *testing.T) {
+	testtier.Soak(t)
+	s := newOperatorSite(t, "nginx")
+	s.expect(`quorate policy update --policy etc/quorate/policy --post-quantum`, `kind +post-quantum`)
+	s.gateway("nginx-forward-auth")
+	s.nginx("nginx-forward-auth")
+	s.checkDevices(client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`, admitted: `^welcome`})
+	s.expect(`cp etc/quorate/policy pq; cp -r q/services/op-one svc; sed -i 's|"policy": *"[^"]*"|"policy": "../pq"|' svc/service.json
+		quorate serve --check --config svc/service.json`, `classical-only`)
+}

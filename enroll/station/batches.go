@@ -153,7 +153,7 @@ func (s *Station) openPolicy() error {
 	if s.policy.Load() != nil {
 		return nil
 	}
-	keeper, err := trustpolicy.Open(trustpolicy.Config{File: s.cfg.Path(s.cfg.Policy), Copy: s.cfg.statePath(trustpolicy.CopyName),
+	keeper, err := trustpolicy.Open(trustpolicy.Config{Classical: true, File: s.cfg.Path(s.cfg.Policy), Copy: s.cfg.statePath(trustpolicy.CopyName),
 		Client: client.Config{Nodes: s.cfg.Nodes, Now: s.Now, Wait: time.Minute}, Log: s.Log})
 	if err == nil {
 		s.policy.Store(keeper)

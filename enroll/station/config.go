@@ -74,7 +74,7 @@ func (c *Config) Check() (err error) {
 // CheckFiles reads the files that the configuration names. It changes nothing.
 func (c *Config) CheckFiles() error {
 	_, _, err := c.openKeys()
-	return cmp.Or(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes))
+	return cmp.Or(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true))
 }
 
 // openKeys returns the line key, and the CA if there is one.

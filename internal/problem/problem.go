@@ -37,7 +37,7 @@ func Status(c reason.Code) int {
 		return http.StatusConflict
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
 		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored,
-		reason.ClockWrong, reason.NotStored, reason.PostQuantumBehind:
+		reason.ClockWrong, reason.NotStored, reason.PostQuantumBehind, reason.HandoverUnproved:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
 		return http.StatusTooManyRequests

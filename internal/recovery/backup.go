@@ -27,7 +27,7 @@ import (
 // else is copied, so no private key can get into a backup.
 var (
 	// keptFiles are the files of a data directory that cannot be derived from the log.
-	keptFiles = []string{layout.Delegations + "/*", layout.Evidence + "/*"}
+	keptFiles = []string{layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
 	// settingsFiles are the files in the directory of a further channel.
 	settingsFiles = []string{bootstrap.GenesisName, bootstrap.PolicyName, server.ChannelConfig, server.ChannelSets}
 )

@@ -227,7 +227,7 @@ func (f *listener) api(c *Channel, n *node.Node) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, AbsenceSigner: signer, Settler: n,
+	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, PostQuantum: n, AbsenceSigner: signer, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
 		Stopping: f.m.Daemon.Stopping().Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
 }

@@ -146,7 +146,7 @@ func (c *Config) CheckFiles() error {
 	if err := c.checkSecretKey(); err != nil {
 		return err
 	}
-	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes))
+	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes, true))
 }
 
 func checkAdminEndpoint(e component.Endpoint) error {

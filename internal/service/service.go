@@ -120,7 +120,8 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
 	policy, err := trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
-		Client: ledgerConfig(cfg.Ledger.Nodes, nodes, env.Now), Log: env.Logger})
+		Client: ledgerConfig(cfg.Ledger.Nodes, nodes, env.Now), Log: env.Logger,
+		Classical: true}) // Devices and apps get the proofs that the service fetches.
 	if err != nil {
 		return err
 	}

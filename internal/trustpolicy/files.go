@@ -45,6 +45,8 @@ func isOlder(p, held *tlog.Policy, now time.Time) bool {
 	switch {
 	case p.ExpiredAt(now.Unix()):
 		return true
+	case p.PostQuantum() != held.PostQuantum(): // The admin has chosen the other kind.
+		return false
 	case held.ExpiredAt(now.Unix()) || !held.Covers(p.Origin) || p.Set == nil || held.Set == nil:
 		return false
 	case p.Set.Number < held.Set.Number: // An unusually late expiry does not show when p was issued.

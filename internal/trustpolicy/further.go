@@ -19,7 +19,7 @@ const firstSuffix = ".first"
 func (k *Keeper) Further(f *verify.Further) (*client.Client, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	first, id := f.Set.PolicyUntil(0, 0), fmt.Sprintf("%x", f.ID)
+	first, id := f.Set.PolicyOfKind(k.held.policy.PostQuantum(), 0, 0), fmt.Sprintf("%x", f.ID)
 	if k.cfg.Copy != "" {
 		if err := writeCopy(k.copyOf(f.Name)+firstSuffix, sourced{first, k.held.source + " " + id}); err != nil {
 			k.cfg.Log.Warn("cannot record the verified channel, so the next start must verify it again", "error", err)

@@ -53,6 +53,8 @@ type Config struct {
 	Log    *slog.Logger // nil discards the log
 	// CountSuspended makes renewed policies count suspended members, as the ledger itself does. An auditor needs that.
 	CountSuspended bool
+	// Classical makes the Keeper refuse a post-quantum policy, with the code reason.ClassicalOnly.
+	Classical bool
 }
 
 // A Keeper keeps one channel's trust policy valid. It is safe for concurrent use.
@@ -77,7 +79,13 @@ func Open(cfg Config) (*Keeper, error) {
 	if cfg.Client.Now == nil {
 		cfg.Client.Now = time.Now
 	}
-	k := &Keeper{cfg: cfg, installed: func() (sourced, error) { return readInstalled(cfg.File) }}
+	k := &Keeper{cfg: cfg, installed: func() (sourced, error) {
+		s, err := readInstalled(cfg.File)
+		if cfg.Classical && s.policy.PostQuantum() {
+			return sourced{}, reason.New(reason.ClassicalOnly, "%s is a post-quantum trust policy", cfg.File)
+		}
+		return s, err
+	}}
 	if err := k.load(); err != nil {
 		return nil, err
 	}
@@ -90,9 +98,9 @@ func Open(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// Check reports whether [Open] would succeed with the given files and nodes.
-func Check(file, copy string, nodes []string) error {
-	_, err := Open(Config{File: file, Copy: copy, Client: client.Config{Nodes: nodes}})
+// Check reports whether [Open] would succeed with the given files, nodes and [Config.Classical].
+func Check(file, copy string, nodes []string, classical bool) error {
+	_, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes}})
 	return err
 }
 
@@ -118,7 +126,7 @@ func (k *Keeper) load() error {
 	}
 	k.held = kept
 	installed, err := k.installed()
-	if err != nil && kept.policy == nil {
+	if code, _ := reason.CodeOf(err); code == reason.ClassicalOnly || err != nil && kept.policy == nil {
 		return err
 	}
 	if err == nil { // Otherwise the copy is enough, and Renew reports the file.

@@ -43,6 +43,7 @@ type Config struct {
 	AbsenceSigner AbsenceSigner    // required; signs statements that a certificate is not published
 	Settler       Settler          // required; waits for blocks to become final
 	Sealed        Sealed           // checkpoints of earlier logs; nil if there are none
+	PostQuantum   PostQuantum      // nil if there are no post-quantum proofs
 	Wait          time.Duration    // how long a submission waits for finality; default 30 s
 	Submissions   *Submissions     // counters, which may outlive the handler; default: new ones
 	Logger        *slog.Logger     // required
@@ -88,7 +89,7 @@ func New(cfg Config) http.Handler {
 	r.Get("/v1/openapi.json", openAPI)
 	r.Head("/v1/openapi.json", openAPI)
 	r.Route("/v1/{channel}", func(r chi.Router) {
-		r.Use(a.checkChannel, middleware.GetHead)
+		r.Use(a.checkChannel, a.chooseProofs, middleware.GetHead)
 		a.v1(routes{r, a})
 	})
 	r.Route("/log/{channel}/{log}", func(r chi.Router) {

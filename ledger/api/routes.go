@@ -32,6 +32,7 @@ func (a *api) v1(r routes) {
 	r.post("/certificates", a.certificates, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.post("/devices", a.devices, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.get("/epoch", a.epoch, reason.NotFound)
+	r.get("/handovers/{index}", a.handover, reason.BadRequest, reason.NotFound, reason.HandoverUnproved)
 	r.get("/snapshot", a.snapshot, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/records/{kind}", a.records, reason.BadRequest, reason.Busy, reason.RateLimited)
 	r.get("/explain/{index}", a.explainLeaf, reason.BadRequest, reason.NotFound, reason.NotAPublication, reason.Busy, reason.RateLimited)
@@ -46,7 +47,7 @@ func (a *api) v1(r routes) {
 }
 
 // everyRoute lists the reasons that any route of a channel can return.
-var everyRoute = []reason.Code{reason.UnknownChannel, reason.Internal, reason.Stopping, reason.Starting}
+var everyRoute = []reason.Code{reason.UnknownChannel, reason.Internal, reason.Stopping, reason.Starting, reason.PostQuantumBehind}
 
 // routes registers endpoints at a router.
 type routes struct {

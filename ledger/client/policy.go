@@ -19,12 +19,14 @@ type Membership struct {
 	Set   *ledger.MemberSet
 	Epoch *verify.Epoch       // names Set, and its suspended members
 	Chain *ledger.ProvenChain // leads from the client's trust policy to Set
+
+	postQuantum bool // the kind of the client's trust policy
 }
 
-// Policy returns the trust policy for the current members and log. It does not count the cosignatures of suspended
-// members. expires is in seconds since 1970.
+// Policy returns the trust policy for the current members and log, of the same kind as the client's. It does not count
+// the cosignatures of suspended members. expires is in seconds since 1970.
 func (m *Membership) Policy(expires int64) *tlog.Policy {
-	return m.Set.PolicyUntil(m.Epoch.Tree().Log(), expires).Without(m.Set.Suspension(m.Epoch.Suspended))
+	return m.Set.PolicyOfKind(m.postQuantum, m.Epoch.Tree().Log(), expires).Without(m.Set.Suspension(m.Epoch.Suspended))
 }
 
 // Membership returns the evidence for renewing a trust policy. It succeeds only if a quorum of the current members, not
@@ -130,7 +132,7 @@ func membershipAt(trust *verify.Trust, receipt []byte, now time.Time, maxAge tim
 	if s := trust.File().Suspended; s != nil && epoch.Height < s.Height {
 		return nil, reason.New(reason.Stale, "height %d is before the suspension at height %d", epoch.Height, s.Height)
 	}
-	m := &Membership{Set: set, Epoch: epoch, Chain: trust.Chain()}
+	m := &Membership{Set: set, Epoch: epoch, Chain: trust.Chain(), postQuantum: trust.File().PostQuantum()}
 	if m.Epoch, err = verify.LastEpoch(m.Policy(0), receipt); err != nil {
 		return nil, fmt.Errorf("without the suspended members: %w", err)
 	}
@@ -163,6 +165,14 @@ func (c *Client) SetPolicy(p *tlog.Policy) error {
 // A fingerprint that covers suspended members is found only while they are suspended. If there is no match, the error
 // has the code reason.MemberSetUnknown.
 func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.Hash) (*tlog.Policy, error) {
+	match := func(set *ledger.MemberSet, suspended *ledger.SuspendedMembers) *tlog.Policy {
+		for _, postQuantum := range []bool{false, true} {
+			if p := set.PolicyOfKind(postQuantum, 0, 0).Without(set.Suspension(suspended)); p.Fingerprint() == fingerprint {
+				return p
+			}
+		}
+		return nil
+	}
 	return withFailover(c, func() (*tlog.Policy, error) {
 		links, err := c.memberLinks(ctx, nil)
 		if err != nil {
@@ -173,8 +183,8 @@ func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.H
 			if set, err = ledger.ParseMemberSet(l.Document); err != nil {
 				return nil, untrusted("member set: %v", err)
 			}
-			if set.Fingerprint() == fingerprint {
-				return set.PolicyUntil(0, 0), nil
+			if p := match(set, nil); p != nil {
+				return p, nil
 			}
 		}
 		var suspended *ledger.SuspendedMembers
@@ -190,7 +200,7 @@ func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.H
 				suspended = suspended.Add(number, &standing)
 			}
 		}
-		if p := set.PolicyUntil(0, 0).Without(set.Suspension(suspended)); p.Fingerprint() == fingerprint {
+		if p := match(set, suspended); p != nil {
 			return p, nil
 		}
 		return nil, reason.New(reason.MemberSetUnknown, "the nodes report no members of channel %s with the fingerprint %x; ask for the current one",

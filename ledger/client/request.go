@@ -92,6 +92,7 @@ func (c *Client) send(ctx context.Context, node string, r request) ([]byte, erro
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}
+	c.askForProofs(req)
 	resp, err := c.cfg.HTTP.Do(req)
 	if err != nil {
 		return nil, err

@@ -44,6 +44,7 @@ func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier
 		if err != nil {
 			return nil, err
 		}
+		c.askForProofs(req)
 		resp, err := patient.Do(req)
 		if err == nil && resp.StatusCode != http.StatusOK {
 			defer resp.Body.Close()

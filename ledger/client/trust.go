@@ -43,7 +43,7 @@ func (t *following) Verify(note []byte) (*tlog.Verified, error) {
 		return v, err
 	}
 	no := t.c.FollowMembers(t.ctx)
-	if code, _ := reason.CodeOf(no); code == reason.MemberSetNotInForce {
+	if code, _ := reason.CodeOf(no); code == reason.MemberSetNotInForce || code == reason.HandoverUnproved {
 		return nil, fmt.Errorf("looking for newer member sets: %w", no)
 	}
 	if no != nil {
@@ -141,8 +141,14 @@ func (c *Client) fetchTrust(ctx context.Context, base *verify.Trust) (*verify.Tr
 		return nil, err
 	}
 	// The policy's own set needs no proof, but only an epoch shows that a suspension has ended.
-	if len(way.Links) > 1 || base.File().Suspended != nil {
+	postQuantum := base.File().PostQuantum()
+	if len(way.Links) > 1 && !postQuantum || base.File().Suspended != nil {
 		if way.Epoch, err = c.get(ctx, c.v1("/epoch")); err != nil {
+			return nil, err
+		}
+	}
+	if postQuantum {
+		if err := c.addHandovers(ctx, base, way); err != nil {
 			return nil, err
 		}
 	}

@@ -123,6 +123,15 @@ func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) (
 		return nil, err
 	}
 	raw, err := c.do(ctx, http.MethodPost, c.v1("/receipts"), "application/json", q)
+	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(leaves) > 1 { // ML-DSA makes receipts large
+		half := len(leaves) / 2
+		first, err := c.receipts(ctx, leaves[:half], ders[:half])
+		if err != nil {
+			return nil, err
+		}
+		rest, err := c.receipts(ctx, leaves[half:], ders[half:])
+		return append(first, rest...), err
+	}
 	if err != nil {
 		return nil, translate(err)
 	}

@@ -284,6 +284,8 @@ func (c *checker) checkOtherFiles() {
 			c.checkDelegation(name)
 		case dir == layout.Statements && !strings.HasSuffix(name, layout.Temporary):
 			c.checkStatement(name)
+		case dir == layout.Handovers && !strings.HasSuffix(name, layout.Temporary):
+			c.checkHandover(name)
 		case name == layout.Executing:
 			raw, _ := c.read(name, layout.MaxAttempt)
 			if a := layout.ParseAttempt(raw); a.Count > 1 {
@@ -348,7 +350,7 @@ func (c *checker) isReplaceable(name string) bool {
 	if _, ok := logOf(name); ok {
 		return true
 	}
-	if path.Dir(name) == layout.Holds || path.Dir(name) == layout.Delegations || path.Dir(name) == layout.Statements {
+	if slices.Contains([]string{layout.Holds, layout.Delegations, layout.Statements, layout.Handovers}, path.Dir(name)) {
 		return true
 	}
 	rest, ok := strings.CutPrefix(name, layout.Log(0)+"/")

@@ -1,6 +1,8 @@
 package fsck
 
 import (
+	"slices"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -64,4 +66,28 @@ func (c *checker) proposed(h *ledger.Header, b *ledger.Block) bool {
 		}
 	}
 	return false
+}
+
+// checkHandover checks that a file has only valid ML-DSA cosignatures of the member set that handed over.
+func (c *checker) checkHandover(name string) {
+	raw, ok := c.read(name, tlog.MaxNote)
+	if !ok || c.members == nil {
+		return
+	}
+	const remedy = "remove the file, and the node fetches it from its peers"
+	i := slices.IndexFunc(c.sets, func(m *ledger.MemberSet) bool { return layout.HandoverOf(m.Number) == name })
+	if i < 1 {
+		c.note(name, "is for a change of members that this node's log does not have")
+		return
+	}
+	cp, sigs, err := tlog.ParseNote(raw)
+	if err != nil {
+		c.differs(name, "is invalid: %v; %s", err, remedy)
+	}
+	witnesses := c.sets[i-1].PolicyOfKind(true, 0, 0).Witnesses
+	for _, s := range sigs {
+		if !slices.ContainsFunc(witnesses, func(w tlog.PolicyWitness) bool { _, ok := tlog.VerifyCosignature(cp, w.Key, s); return ok }) {
+			c.differs(name, "has an invalid cosignature by %.80q; %s", s.Name, remedy)
+		}
+	}
 }

@@ -18,6 +18,7 @@
 //	evidence/<kind>-<n>-<fact>  two conflicting statements by member n (ledger.Contradiction)
 //	holds/<id>                  a revocation that is accepted but not yet final (Hold)
 //	delegations/<ca>            an OCSP responder certificate from a registered CA (Delegation)
+//	handovers/<n>               a checkpoint with the ML-DSA cosignatures of member set n-1 on the change to set n
 //	orderer/                    the ordering engine's state for log 0
 //	orderer/<n>/                the ordering engine's state for log n, removed when the next log opens
 //	orderer/rejoin              marks a wiped member for the purpose of leader elections
@@ -53,6 +54,7 @@ const (
 	Executing   = "executing"   // see Attempt
 	Statements  = "statements"  // see StatementOf
 	Continued   = "continued"   // see AppliedPlan
+	Handovers   = "handovers"   // see HandoverOf
 )
 
 // MaxDiverged is the maximum size of the Diverged file, in bytes.
@@ -70,6 +72,9 @@ const Temporary = ".tmp"
 
 // Log returns the directory of a log, relative to the data directory.
 func Log(number uint64) string { return path.Join("log", fmt.Sprint(number)) }
+
+// HandoverOf returns the file with the cosignatures on the change to a member set, relative to the data directory.
+func HandoverOf(set uint64) string { return path.Join(Handovers, fmt.Sprint(set)) }
 
 // OrdererOf returns the directory of a log's ordering engine, relative to the data directory.
 func OrdererOf(log uint64) string {

@@ -22,7 +22,7 @@ func (n *Node) Query(ctx context.Context, q contract.Query) (result []byte, next
 
 // Declaration returns the commands and queries of a deployed contract.
 func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declaration, error) {
-	v, err := n.acquire()
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snaps
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	v, err := n.acquire()
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return err
 	}

@@ -44,6 +44,7 @@ func (n *Node) Health(ctx context.Context) (wire.Health, error) {
 	}
 	h.Newest, h.Builds = ledger.NewestRules, n.exchange.reportedVersions(n.cfg.Member)
 	h.Cosigned, h.Unheard = n.cosigned()
+	h.PostQuantum = n.postQuantumHealth()
 	now := n.cfg.Now()
 	held, _, waits := n.revocations.undecided(now)
 	h.Held = wire.HeldHealth{Revocations: held, Oldest: waits.Seconds()}

@@ -171,6 +171,7 @@ type Node struct {
 	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
 	continued continued                   // does not change after Open
 	heads     peerHeads
+	pq        postQuantum
 
 	work chan func() // functions to run on the loop, which owns the fields below
 	quit chan struct{}
@@ -250,7 +251,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
-		broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
+		pq: newPostQuantum(), broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.following, n.unfollow = context.WithCancel(n.running)
 	n.patience, n.giveUp = context.WithCancel(n.following)

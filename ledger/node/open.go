@@ -196,6 +196,10 @@ func (n *Node) open(ctx context.Context) error {
 		}
 		n.followLog(n.following)
 	})
+	if len(n.cfg.MLDSAKeys) > 0 {
+		n.follows.Go(func() { n.collectPostQuantum(n.following) })
+		n.follows.Go(func() { n.collectHandovers(n.following) })
+	}
 	return nil
 }
 

@@ -27,6 +27,8 @@ func (n *Node) peerHandler() http.Handler {
 	mux.HandleFunc("GET "+pathVoted, n.peerVoted)
 	mux.HandleFunc("GET "+pathHead, n.forMembers(n.peerCheckpoint))
 	mux.HandleFunc("GET "+pathTile, n.forMembers(n.peerTile))
+	mux.HandleFunc("POST "+pathMLDSA, n.forMembers(n.peerMLDSA))
+	mux.HandleFunc("GET "+pathHandover+"{number}", n.peerHandover)
 	mux.HandleFunc("GET "+pathMembers, n.peerMembers)
 	mux.HandleFunc("GET "+pathPosition+"{log}/{index}", n.peerPosition)
 	mux.HandleFunc("GET "+pathBlock+"{hash}", n.forMembers(n.peerBlock))

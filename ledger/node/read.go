@@ -18,8 +18,8 @@ import (
 var _ ledger.Reader = (*Node)(nil)
 
 // Head implements ledger.Reader.
-func (n *Node) Head(context.Context) (ledger.Head, error) {
-	v, err := n.acquire()
+func (n *Node) Head(ctx context.Context) (ledger.Head, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return ledger.Head{}, err
 	}
@@ -45,8 +45,8 @@ func (n *Node) Sealed(ctx context.Context, log uint64) ([]byte, error) {
 }
 
 // Entry implements ledger.Reader.
-func (n *Node) Entry(_ context.Context, index uint64) ([]byte, error) {
-	v, err := n.acquire()
+func (n *Node) Entry(ctx context.Context, index uint64) ([]byte, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func (n *Node) entry(v *view, index uint64) ([]byte, error) {
 }
 
 // Tile implements ledger.Reader.
-func (n *Node) Tile(_ context.Context, t tlog.Tile) ([]byte, error) {
-	v, err := n.acquire()
+func (n *Node) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +75,8 @@ func (n *Node) Tile(_ context.Context, t tlog.Tile) ([]byte, error) {
 }
 
 // Receipt implements ledger.Reader.
-func (n *Node) Receipt(_ context.Context, index uint64) ([]byte, error) {
-	v, err := n.acquire()
+func (n *Node) Receipt(ctx context.Context, index uint64) ([]byte, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +101,8 @@ func (n *Node) prove(v *view, index uint64, extra []byte) ([]byte, error) {
 }
 
 // Status implements ledger.Reader.
-func (n *Node) Status(_ context.Context, leaf uint64) (ledger.StatusAnswer, error) {
-	v, err := n.acquire()
+func (n *Node) Status(ctx context.Context, leaf uint64) (ledger.StatusAnswer, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return ledger.StatusAnswer{}, err
 	}
@@ -195,8 +195,8 @@ func (n *Node) causeIndex(v *view, leaf uint64) (uint64, error) {
 }
 
 // Result implements ledger.Reader.
-func (n *Node) Result(_ context.Context, id ledger.Hash) (ledger.Result, error) {
-	v, err := n.acquire()
+func (n *Node) Result(ctx context.Context, id ledger.Hash) (ledger.Result, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return ledger.Result{}, err
 	}
@@ -231,8 +231,8 @@ func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Re
 }
 
 // Record returns the record with exactly the given key, or nil if there is none. It is faster than Records.
-func (n *Node) Record(_ context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
-	v, err := n.acquire()
+func (n *Node) Record(ctx context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -241,9 +241,9 @@ func (n *Node) Record(_ context.Context, kind ledger.RecordKind, key []byte) ([]
 }
 
 // Records implements ledger.Reader.
-func (n *Node) Records(_ context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
+func (n *Node) Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
 	return func(yield func(ledger.Record, error) bool) {
-		v, err := n.acquire()
+		v, err := n.viewFor(ctx)
 		if err != nil {
 			yield(ledger.Record{}, err)
 			return

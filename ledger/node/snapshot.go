@@ -9,8 +9,8 @@ import (
 )
 
 // Epoch returns the receipt of the newest epoch entry, which is the last entry under the newest checkpoint.
-func (n *Node) Epoch(context.Context) ([]byte, error) {
-	v, err := n.acquire()
+func (n *Node) Epoch(ctx context.Context) ([]byte, error) {
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (n *Node) epoch(v *view) ([]byte, error) {
 // begin with the length in bytes, and writes to the returned writer. An error after that call leaves the output
 // incomplete. The node retains the state of that epoch until Snapshot returns.
 func (n *Node) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {
-	v, err := n.acquire()
+	v, err := n.viewFor(ctx)
 	if err != nil {
 		return err
 	}

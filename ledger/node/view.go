@@ -12,7 +12,12 @@ import (
 
 // view is a consistent read-only snapshot of the final state at one checkpoint.
 type view struct {
-	head  ledger.Head
+	head ledger.Head
+	*frozen
+}
+
+// frozen is the state of a view. The post-quantum view shares it with a view that has the same tree.
+type frozen struct {
 	state *state.State // use only its immutable parts: the channel and the chunk tree
 	snap  *pebble.Snapshot
 	refs  atomic.Int64
@@ -43,7 +48,7 @@ const maxSeekers = 4
 // newView returns a view of the store's current contents, with one reference.
 func newView(open *sync.WaitGroup, s *store, st *state.State, head ledger.Head) *view {
 	open.Add(1)
-	v := &view{head: head, state: st, snap: s.db.NewSnapshot(), open: open, seekers: make(map[section][]*pebble.Iterator)}
+	v := &view{head, &frozen{state: st, snap: s.db.NewSnapshot(), open: open, seekers: make(map[section][]*pebble.Iterator)}}
 	v.refs.Store(1)
 	return v
 }

@@ -36,6 +36,8 @@ type Health struct {
 	Upgrade   *Upgrade          `json:"upgrade,omitempty"` // a version that this build does not support
 	OK        bool              `json:"ok"`
 
+	PostQuantum PostQuantumHealth `json:"post_quantum"`
+
 	// The code that starts the node sets these fields while the node is not yet ready.
 	Starting  bool     `json:"starting,omitempty"`
 	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
@@ -58,6 +60,13 @@ type RecoveryHealth struct {
 type HeldHealth struct {
 	Revocations int     `json:"revocations"`
 	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
+}
+
+// PostQuantumHealth describes the ML-DSA cosignatures. They do not affect OK, because the ledger works without them.
+type PostQuantumHealth struct {
+	Lag      float64  `json:"lag_seconds"`       // for how long no quorum has cosigned this node's head; 0 normally
+	Missing  []string `json:"missing,omitempty"` // members that did not cosign when they were last asked
+	Unproved int      `json:"unproved_changes"`  // changes of members that a post-quantum policy cannot follow
 }
 
 // Upgrade describes a protocol version that this build does not support.

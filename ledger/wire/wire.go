@@ -63,3 +63,9 @@ type Records struct {
 	Records []Record `json:"records"`
 	More    bool     `json:"more"` // request the next page with ?after=<last key>
 }
+
+// A request with the header HeaderProofs and the value ProofsPostQuantum gets proofs with ML-DSA cosignatures.
+const (
+	HeaderProofs      = "Quorate-Proofs"
+	ProofsPostQuantum = "post-quantum"
+)

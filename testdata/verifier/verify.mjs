@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // An independent verifier of receipts, status proofs and status snapshots. It follows docs/reference/formats/README.md
-// and needs only Node's built-in modules. It has its own parsers, but some CDDL rules were ported from verify.py.
+// and needs only Node's built-in modules, except that a post-quantum policy needs "npm ci" in this directory. It has its
+// own parsers, but some CDDL rules were ported from verify.py. It does not follow changes of members.
 //
 //   node verify.mjs --policy FILE --receipt FILE [--status FILE] [--max-age SECONDS] [--now SECONDS] [--published-only] CERT
 //
@@ -12,6 +13,8 @@ import crypto from "node:crypto";
 import fs from "node:fs";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
+
+const { ml_dsa44 } = await import("@noble/post-quantum/ml-dsa.js").catch(() => ({}));
 
 class Refused extends Error {}
 const refuse = (slug) => { throw new Refused(slug); };
@@ -137,13 +140,14 @@ function decode(raw, type, slug, most = 65535) {
 
 const KEYWORDS = ["log", "witness", "group", "quorum", "all", "any", "none"];
 const URL_FORM = /^https?:\/\/([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!"$-~]*)?$/;
-function vkey(s, type) {
+function vkey(s, ...types) {
   const m = /^([^+]*)\+([0-9a-f]{8})\+(.*)$/s.exec(s);
   const name = keyName(m[1]), key = base64(m[3]);
-  need(key.length === 33 && key[0] === type, "type");
+  const type = key[0];
+  need(types.includes(type) && key.length === (type === 6 ? 1313 : 33), "type");
   const id = noteKeyID(name, type, key.subarray(1));
   need(id.toString("hex") === m[2], "id");
-  return { name, id, key: key.subarray(1) };
+  return { name, id, type, key: key.subarray(1) };
 }
 function noteKeyID(name, type, key) { return sha256(bytes(name + "\n"), Buffer.from([type]), key).subarray(0, 4); }
 // numbered returns the channel and the log number in an origin. An origin of any other form matches only itself.
@@ -191,7 +195,7 @@ function parsePolicy(raw, now) {
       } else if (word === "witness") {
         need(a.length === 2 || a.length === 3, "arguments");
         names.set(fresh(a[0]), { k: 1, members: [a[0]] });
-        witnesses.push(vkey(a[1], 4));
+        witnesses.push(vkey(a[1], 4, 6));
         link(a[2]);
       } else if (word === "group") {
         need(a.length >= 3 && group === null, "arguments");
@@ -210,6 +214,7 @@ function parsePolicy(raw, now) {
     if (quorum.k > 0) need(quorum.members.length === witnesses.length && (group === null || group === quorum), "some are no members");
     need(logs.length >= 1 && logs.length <= 32 && witnesses.length <= 16 && logs.every((l) => l.name === logs[0].name), "number");
     need(distinct([...logs, ...witnesses].map((k) => text(k.key))) && distinct(witnesses.map((k) => k.name)), "twice");
+    need(witnesses.every((k) => k.type === witnesses[0].type), "two kinds");
     return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length + (terms.suspended ?? 0) };
   });
   need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
@@ -239,6 +244,14 @@ function signedBy(key, message, signature) {
   const k = crypto.createPublicKey({ key: Buffer.concat([ED25519, key]), format: "der", type: "spki" });
   return crypto.verify(null, message, k, signature);
 }
+// cosignedMLDSA verifies an ML-DSA-44 cosignature, which covers the subtree from entry 0 to the checkpoint's size.
+function cosignedMLDSA(k, note, sig) {
+  if (ml_dsa44 === undefined) throw new Error('a post-quantum policy needs @noble/post-quantum; run "npm ci"');
+  const counted = (s) => bytes(String.fromCharCode(s.length) + s), range = Buffer.alloc(16);
+  range.writeBigUInt64BE(note.size, 8);
+  const message = Buffer.concat([bytes("subtree/v1\n\0"), counted(k.name), sig.subarray(0, 8), counted(note.origin), range, note.root]);
+  return ml_dsa44.verify(sig.subarray(8), message, k.key);
+}
 // trust verifies a checkpoint's signatures. It returns a time at or after which at least one honest member attested to
 // the checkpoint.
 function trust(policy, note) {
@@ -246,22 +259,25 @@ function trust(policy, note) {
   const by = (k) => note.signatures.filter((s) => s.name === k.name && s.id.equals(k.id));
   let logged = false;
   const logs = policy.logs.map(({ key }) => ({ name: note.origin, id: noteKeyID(note.origin, 1, key), key }));
-  for (const k of logs) {
+  const postQuantum = policy.witnesses[0].type === 6;
+  for (const k of postQuantum ? [] : logs) {
     const s = by(k), same = logs.filter((other) => other.id.equals(k.id)); // two log keys may have the same id
     if (s.length === 0) continue;
     need(s.length === 1 && s[0].sig.length === 64 && same.some((other) => signedBy(other.key, note.body, s[0].sig)), "bad-checkpoint");
     logged = true;
   }
-  need(logged, "no-log-signature");
+  if (postQuantum) need(note.signatures.some((s) => s.sig.length === 2428), "not-post-quantum");
+  else need(logged, "no-log-signature");
   const times = [];
   for (const k of policy.witnesses) {
     const s = by(k);
     if (s.length === 0) continue;
     need(s.length === 1, "duplicate-cosigner");
-    need(s[0].sig.length === 72, "bad-checkpoint");
+    need(s[0].sig.length === (postQuantum ? 2428 : 72), "bad-checkpoint");
     const t = s[0].sig.readBigUInt64BE(0);
     const message = Buffer.concat([bytes(`cosignature/v1\ntime ${t}\n`), note.body]);
-    need(t >= 1n && t <= MAX63 && signedBy(k.key, message, s[0].sig.subarray(8)), "bad-checkpoint");
+    const valid = postQuantum ? cosignedMLDSA(k, note, s[0].sig) : signedBy(k.key, message, s[0].sig.subarray(8));
+    need(t >= 1n && t <= MAX63 && valid, "bad-checkpoint");
     times.push(t);
   }
   need(times.length >= policy.quorum, "quorum-not-reached");

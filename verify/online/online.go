@@ -77,6 +77,9 @@ func New(cfg Config) (*Client, error) {
 	if err := cfg.Policy.Check(); err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
+	if cfg.Policy.PostQuantum() {
+		return nil, reason.New(reason.ClassicalOnly, "OCSP responses carry classical proofs; use package ledger/client")
+	}
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Timeout: 10 * time.Second}
 	}

@@ -13,6 +13,12 @@ tests:
       - {series: 'quorate_diverged{job="quorate-Diverged",instance="good"}', values: '0x40'}
       - {series: 'quorate_halted{job="quorate-Halted",instance="bad"}', values: '1x40'}
       - {series: 'quorate_halted{job="quorate-Halted",instance="good"}', values: '0x40'}
+      - {series: 'quorate_post_quantum_lag_seconds{job="quorate-PostQuantumLags",instance="bad"}', values: '11x40'}
+      - {series: 'quorate_post_quantum_lag_seconds{job="quorate-PostQuantumLags",instance="good"}', values: '0x40'}
+      - {series: 'quorate_post_quantum_missing_members{job="quorate-PostQuantumMemberMissing",instance="bad"}', values: '1x40'}
+      - {series: 'quorate_post_quantum_missing_members{job="quorate-PostQuantumMemberMissing",instance="good"}', values: '0x40'}
+      - {series: 'quorate_post_quantum_unproved_changes{job="quorate-PostQuantumChangeUnproved",instance="bad"}', values: '1x40'}
+      - {series: 'quorate_post_quantum_unproved_changes{job="quorate-PostQuantumChangeUnproved",instance="good"}', values: '0x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-MemberAway",instance="bad",member="ca-b"}', values: '121x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-MemberAway",instance="good",member="ca-b"}', values: '35x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-AnswersGrowStale",instance="bad",member="ca-a"}', values: '5x40'}
@@ -163,6 +169,12 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateMemberAway",alertstate="firing",job="quorate-MemberAway"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateAnswersGrowStale",alertstate="firing",job="quorate-AnswersGrowStale"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuoratePostQuantumLags",alertstate="firing",job="quorate-PostQuantumLags"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuoratePostQuantumMemberMissing",alertstate="firing",job="quorate-PostQuantumMemberMissing"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuoratePostQuantumChangeUnproved",alertstate="firing",job="quorate-PostQuantumChangeUnproved"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateNotFinal",alertstate="firing",job="quorate-NotFinal"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

@@ -119,7 +119,7 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	}
 	a.cfg.Reader = reader
 	keeper, err := trustpolicy.Open(trustpolicy.Config{File: a.Policy, Copy: filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
-		Client: client.Config{Nodes: a.Nodes, Reader: reader}, CountSuspended: true,
+		Client: client.Config{Nodes: a.Nodes, Reader: reader}, CountSuspended: true, Classical: true,
 		Log: slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return err

@@ -37,12 +37,15 @@ follow changes of membership.`,
 	return cmd
 }
 
+const postQuantumHelp = "write a policy that accepts only proofs with ML-DSA cosignatures"
+
 func newPolicyUpdate() *cobra.Command {
 	var r cli.Remote
 	var members string
 	var valid, maxAge time.Duration
+	var postQuantum bool
 	cmd := &cobra.Command{
-		Use:   "update --policy FILE --node URL [--valid 8784h] [--members FILE] [--json]",
+		Use:   "update --policy FILE --node URL [--valid 8784h] [--members FILE] [--post-quantum] [--json]",
 		Short: "Update a trust policy to the current member set, and extend its expiry",
 		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set signed the next
 one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
@@ -52,6 +55,9 @@ The new policy does not count the cosignatures of members that are suspended now
 The policy also moves to the channel's newest log. After a leader misbehaves, the members seal the log and continue the
 same tree under the next log number. quorate accepts a policy with any log number, but other C2SP tools need the updated
 file.
+
+--post-quantum converts the policy, so that it accepts only proofs with ML-DSA cosignatures. It keeps that kind in later
+updates, and follows a change of members only if the earlier members cosigned it with ML-DSA.
 
 An expired policy is refused, because the keys of former members could be used to forge an update. Create a new one with
 quorate policy fetch.`,
@@ -66,6 +72,11 @@ quorate policy fetch.`,
 			if err != nil {
 				return err
 			}
+			if postQuantum || old.PostQuantum() {
+				if err := c.UsePostQuantum(cmd.Context()); err != nil {
+					return err
+				}
+			}
 			now, err := c.Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
 			if err != nil {
 				return err
@@ -77,6 +88,7 @@ quorate policy fetch.`,
 	cli.JSONFlag(cmd)
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLife, "how long the new file is valid")
 	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
+	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, postQuantumHelp)
 	cmd.Flags().StringVar(&members, "members", "", "also write the member sets since the old policy to this file, for offline verifiers")
 	return cmd
 }
@@ -119,10 +131,10 @@ func writePolicy(cmd *cobra.Command, now *client.Membership, path, members strin
 		return cli.PrintJSON(cmd.OutOrStdout(), shown)
 	}
 	for _, m := range removed {
-		fmt.Fprintf(out, "- %s %s\n", m.Name, m.Key)
+		fmt.Fprintf(out, "- %s %.200s\n", m.Name, m.Key)
 	}
 	for _, m := range added {
-		fmt.Fprintf(out, "+ %s %s\n", m.Name, m.Key)
+		fmt.Fprintf(out, "+ %s %.200s\n", m.Name, m.Key)
 	}
 	describePolicy(out, next)
 	return nil
@@ -133,6 +145,7 @@ type shownPolicy struct {
 	Origin      string        `json:"origin"`
 	MemberSet   *uint64       `json:"member_set,omitempty"`
 	Fingerprint string        `json:"fingerprint"`
+	PostQuantum bool          `json:"post_quantum,omitempty"`
 	Quorum      int           `json:"quorum"`
 	Members     []shownMember `json:"members"`
 	Suspended   []string      `json:"suspended,omitempty"` // members whose cosignatures do not count
@@ -148,7 +161,7 @@ type shownMember struct {
 }
 
 func showPolicy(p *tlog.Policy) shownPolicy {
-	shown := shownPolicy{Origin: p.Origin, Fingerprint: fmt.Sprintf("%x", p.Fingerprint()), Quorum: p.Quorum}
+	shown := shownPolicy{Origin: p.Origin, Fingerprint: fmt.Sprintf("%x", p.Fingerprint()), Quorum: p.Quorum, PostQuantum: p.PostQuantum()}
 	for _, w := range p.Witnesses {
 		shown.Members = append(shown.Members, shownMember{w.Name, w.Key.String()})
 	}
@@ -179,6 +192,9 @@ func describePolicy(out io.Writer, p *tlog.Policy) {
 		fmt.Fprintln(out, "member set   not named, so this policy cannot be updated")
 	}
 	fmt.Fprintf(out, "fingerprint  %x\n", p.Fingerprint())
+	if p.PostQuantum() {
+		fmt.Fprintln(out, "kind         post-quantum (ML-DSA-44)")
+	}
 	fmt.Fprintf(out, "quorum       %d of %d\n", p.Quorum, p.N())
 	for _, w := range p.Witnesses {
 		fmt.Fprintf(out, "member       %s\n", w.Name)

@@ -131,15 +131,19 @@ func newPolicyFetch() *cobra.Command {
 	var out string
 	var confirmed []string
 	var valid time.Duration
+	var postQuantum bool
 	cmd := &cobra.Command{
-		Use:   "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out FILE",
+		Use:   "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out FILE [--post-quantum]",
 		Short: "Create a first trust policy from a fingerprint that two members confirmed",
 		Long: `Create a first trust policy without trusting any node. Ask at least two members for the policy's fingerprint,
 in person, by telephone or on their web sites, and pass each answer with --confirmed. Members find the current
 fingerprint with quorate member list.
 
 The command checks that the fingerprints are equal, that the members belong to the set with that fingerprint, and that a
-quorum of the set has cosigned the log. It overwrites an existing file only if that is an expired policy.`,
+quorum of the set has cosigned the log. It overwrites an existing file only if that is an expired policy.
+
+With --post-quantum, the same fingerprint gives a policy that accepts only proofs with ML-DSA cosignatures. The
+replacement of an expired post-quantum policy is always post-quantum.`,
 		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2 --out policy",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -157,13 +161,15 @@ quorum of the set has cosigned the log. It overwrites an existing file only if t
 			if _, err := os.Lstat(out); !errors.Is(err, os.ErrNotExist) && !isExpiredPolicy(out) {
 				return input.Usage(fmt.Errorf("%s exists; to update it, run quorate policy update", out))
 			}
-			return fetchPolicy(cmd, &r, fingerprint, by, out, valid)
+			expired, _ := input.ParsePolicyFile(out) // nil if there is none
+			return fetchPolicy(cmd, &r, fingerprint, by, out, valid, postQuantum || expired.PostQuantum())
 		},
 	}
 	r.ReaderFlag(cmd)
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")
 	cmd.Flags().StringVar(&r.Channel, "channel", "main", "name of the channel")
 	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, confirmedHelp)
+	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, postQuantumHelp)
 	cmd.Flags().StringVar(&out, "out", "", "trust policy file to write")
 	cli.JSONFlag(cmd)
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLife, "how long the new file is valid")
@@ -194,7 +200,7 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 
 // fetchPolicy downloads the member set with a fingerprint, checks that the set has cosigned the log, and writes the
 // policy.
-func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by []string, out string, valid time.Duration) error {
+func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by []string, out string, valid time.Duration, postQuantum bool) error {
 	reader, err := r.ReaderKey()
 	if err != nil {
 		return err
@@ -211,6 +217,9 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 		return err
 	}
 	c, err := client.New(client.Config{Nodes: r.Nodes, Channel: r.Channel, Policy: base, Reader: reader})
+	if err == nil && postQuantum {
+		err = c.UsePostQuantum(cmd.Context())
+	}
 	if err != nil {
 		return err
 	}
@@ -218,5 +227,5 @@ func fetchPolicy(cmd *cobra.Command, r *cli.Remote, fingerprint ledger.Hash, by 
 	if err != nil {
 		return fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
 	}
-	return writePolicy(cmd, now, out, "", base, valid)
+	return writePolicy(cmd, now, out, "", c.Trust().File(), valid)
 }

@@ -1,0 +1,166 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"filippo.io/mldsa"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+const (
+	pathMLDSA = "/peer/1/mldsa"
+
+	gatherTime  = 1500 * time.Millisecond // how long a member may take to answer
+	gatherGrace = 250 * time.Millisecond  // how long the others may take once a quorum has answered
+	signingPace = roundPause / 2          // how long a request keeps its slot after the answer
+)
+
+// A tally holds the valid ML-DSA cosignatures of one member set on one checkpoint.
+type tally struct {
+	cp     tlog.Checkpoint
+	policy *tlog.Policy
+	signed map[string]tlog.Signature // by member
+}
+
+func newTally(cp tlog.Checkpoint, set *ledger.MemberSet) *tally {
+	return &tally{cp, set.PolicyOfKind(true, cp.Log(), 0), map[string]tlog.Signature{}}
+}
+
+// add takes the valid new cosignatures from an untrusted note. It verifies at most one line for each member.
+func (t *tally) add(note []byte) {
+	_, sigs, _ := tlog.ParseNote(note) // a malformed note has none
+	for _, w := range t.policy.Witnesses {
+		i := slices.IndexFunc(sigs, func(s tlog.Signature) bool { return s.Name == w.Key.Name })
+		if _, have := t.signed[w.Name]; have || i < 0 {
+			continue
+		}
+		if _, ok := tlog.VerifyCosignature(t.cp, w.Key, sigs[i]); ok {
+			t.signed[w.Name] = sigs[i]
+		}
+	}
+}
+
+// signatures returns the cosignatures in the order of the members.
+func (t *tally) signatures() (out []tlog.Signature) {
+	for _, w := range t.policy.Witnesses {
+		if s, ok := t.signed[w.Name]; ok {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// missing returns the members that have not cosigned.
+func (t *tally) missing() (out []string) {
+	for _, w := range t.policy.Witnesses {
+		if _, ok := t.signed[w.Name]; !ok {
+			out = append(out, w.Name)
+		}
+	}
+	return out
+}
+
+// gather asks the members concurrently for notes, and adds them to t. It waits a little longer than for a quorum,
+// because a relying party's policy may leave out some of the first members to answer.
+func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error)) {
+	answers := make(chan []byte, len(members))
+	for _, member := range members {
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, gatherTime)
+			defer cancel()
+			note, err := ask(ctx, member)
+			if err != nil {
+				n.cfg.Log.Debug("no ML-DSA cosignature", "member", member, "err", err)
+			}
+			answers <- note
+		}()
+	}
+	limit := time.After(gatherTime) // this member's own key may hang
+	var grace <-chan time.Time
+	for range members {
+		select {
+		case note := <-answers:
+			t.add(note)
+		case <-grace:
+			return
+		case <-limit:
+			return
+		case <-ctx.Done():
+			return
+		}
+		counted, s := 0, n.membership.Load()
+		for member := range t.signed {
+			if !s.isSuspended(member) {
+				counted++
+			}
+		}
+		if grace == nil && counted >= t.policy.Quorum {
+			grace = time.After(gatherGrace)
+		}
+	}
+}
+
+// peerMLDSA answers a peer's final checkpoint with this member's ML-DSA cosignature on it.
+func (n *Node) peerMLDSA(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), gatherTime)
+	defer cancel()
+	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, tlog.MaxNote))
+	if err == nil {
+		note, err = n.cosignFinal(ctx, peer.Of(ctx), note)
+	}
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	_, _ = w.Write(note) // the peer asks again
+}
+
+// cosignFinal cosigns the checkpoint in note for the member that asks, if it is final here. All final checkpoints are
+// consistent with each other, so the signer memory need not record this.
+func (n *Node) cosignFinal(ctx context.Context, member string, note []byte) ([]byte, error) {
+	leave, err := n.pq.signing.Take(member)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ledger.ErrBusy, err)
+	}
+	defer func() { time.AfterFunc(signingPace, leave) }() // a member can get only twenty signatures per second
+	cp, _, err := tlog.ParseNote(note)
+	if err != nil {
+		return nil, err
+	}
+	set, at, err := n.checkFinal(ctx, cp, note)
+	if err != nil {
+		return nil, err
+	}
+	return n.cosignMLDSA(cp, set, at)
+}
+
+// cosignMLDSA returns a note with this member's cosignature, by its ML-DSA key in set. at is in seconds since 1970.
+func (n *Node) cosignMLDSA(cp tlog.Checkpoint, set *ledger.MemberSet, at uint64) ([]byte, error) {
+	row := set.ByName(n.cfg.Member)
+	if row == nil {
+		return nil, fmt.Errorf("this member is not in member set %d", set.Number)
+	}
+	want, _ := set.PostQuantumKey(row)
+	for _, key := range n.cfg.MLDSAKeys {
+		if key == nil {
+			continue
+		}
+		if public, ok := key.Public().(*mldsa.PublicKey); ok && bytes.Equal(public.Bytes(), want.Public) {
+			s, err := tlog.CosignMLDSA(cp, want, at, key)
+			if err != nil {
+				return nil, err
+			}
+			return tlog.FormatNote(cp, []tlog.Signature{s}), nil
+		}
+	}
+	return nil, fmt.Errorf("%w: the mldsa key of %s in member set %d", ErrKeys, n.cfg.Member, set.Number)
+}
