@@ -203,6 +203,15 @@ func TestPostQuantumFollow(t *testing.T) {
 	if _, err := follow(suspended, proofs(first, second)); reasonOf(err) != reason.HandoverUnproved {
 		t.Errorf("a quorum with a suspended member: got %v, want handover-unproved", err)
 	}
+	// A suspended member counts again only with an epoch that shows it restored.
+	restored := handover(2, "ca-a/mldsa-2", "ca-b/mldsa-2", "ca-c/mldsa")
+	for want, epoch := range map[int][]byte{3: {}, 4: restored} {
+		got, err := follow(policy.Without(&tlog.PolicySuspension{Members: []string{"ca-d"}}),
+			ledger.Encode(ledger.PostQuantumProofs{Handovers: [][]byte{first, second}, Epoch: epoch}))
+		if err != nil || len(got.Policy().Witnesses) != want || !got.Policy().PostQuantum() {
+			t.Errorf("want a post-quantum policy with %d witnesses: %v", want, err)
+		}
+	}
 	if _, err := policy.Verify(c.Cosign(tlog.Checkpoint{Origin: policy.Origin}, 1)); reasonOf(err) != reason.NotPostQuantum {
 		t.Errorf("a classical checkpoint: got %v, want not-post-quantum", err)
 	}

@@ -256,6 +256,7 @@ func TestVectors(t *testing.T) {
 		reason.ReceiptMismatch: "TestMixedUp", reason.PolicyUnnamed: "TestTrustRefuses", reason.MemberSetNotInForce: "TestWithdrawnMembers",
 		reason.BadOCSPAnswer: "TestOCSPReads", reason.OCSPNotAnswered: "TestPeers", reason.NotAResponder: "TestOCSPSigner",
 		reason.NoEvidence: "TestPeers", reason.PeerCertificate: "TestPeers", reason.PeerName: "TestPeersNames", reason.PeerUsage: "TestPeersNames",
+		reason.HandoverUnproved: "TestPostQuantumFollow", reason.ClassicalOnly: "TestPostQuantumFollow",
 		reason.PolicyNotConfirmed: "policy.txtar"}
 	for _, r := range reason.All() {
 		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // ledger/audit has tests of these

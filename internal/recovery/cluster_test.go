@@ -103,12 +103,15 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	check(t, err)
 	c.oracle.Trust = set.Policy(0)
 	c.publish("ca-a")
+	c.await("ca-d can prove the change with ML-DSA", func() bool { _, err := c.Node("ca-d").Handover(c.ctx, 2); return err == nil })
 	backup := backupOf(t, c.C, c.Dir("ca-d"), nil)
 	c.publish("ca-d")
 	c.publish("ca-d")
 
 	c.lose("ca-d")
 	_, err = Restore(c.ctx, &server.Config{Data: c.Dir("ca-d"), GenesisBlock: c.C.Genesis, Set: c.C.Set}, backup)
+	check(t, err)
+	_, err = os.Stat(c.Dir("ca-d") + "/handovers/2")
 	check(t, err)
 	c.Start("ca-d")
 	c.publish("ca-d")
@@ -126,6 +129,16 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	}
 	c.Start(everyone...)
 	c.publish("ca-d")
+	c.await("ca-c has post-quantum proofs again", func() bool {
+		head, err := c.Node("ca-c").Head(ledger.WithPostQuantum(c.ctx))
+		if err == nil {
+			_, err = set.PolicyOfKind(true, 0, 0).Verify(head.Note)
+		}
+		if err == nil {
+			_, err = c.Node("ca-c").Handover(c.ctx, 2)
+		}
+		return err == nil
+	})
 	c.finish()
 }
 

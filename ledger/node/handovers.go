@@ -136,7 +136,7 @@ func (n *Node) collectHandovers(ctx context.Context) {
 func (n *Node) completeHandover(ctx context.Context, number uint64) (proved, complete bool) {
 	h, err := n.readHandover(number)
 	if err != nil {
-		return false, false // the node may still be catching up
+		return errors.Is(err, ledger.ErrNotFound) || errors.Is(err, ledger.ErrStopping), false // no alarm while catching up
 	}
 	now := n.members()
 	remains := func(member string) bool { // a member that has replaced its key can no longer sign
