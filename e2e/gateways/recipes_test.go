@@ -208,6 +208,6 @@ func TestPostQuantumPolicy(t *testing.T) {
 	s.gateway("nginx-forward-auth")
 	s.nginx("nginx-forward-auth")
 	s.checkDevices(client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`, admitted: `^welcome`})
-	s.expect(`cp etc/quorate/policy pq; cp -r q/services/op-one svc; sed -i 's|"policy": *"[^"]*"|"policy": "../pq"|' svc/service.json
-		quorate serve --check --config svc/service.json`, `classical-only`)
+	s.expect(`svc=q/services/op-one; sed 's|"policy": *"[^"]*"|"policy": "../../../etc/quorate/policy"|' $svc/service.json > $svc/other.json
+		quorate serve --check --config $svc/other.json`, `classical-only`)
 }
