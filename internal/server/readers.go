@@ -156,7 +156,7 @@ func (g *gate) signIn(w http.ResponseWriter, r *http.Request, token ledger.Reade
 	token.Expiry = ledger.MillisOf(g.now().Add(sessionLife))
 	token.Signature = g.mac(token)
 	http.SetCookie(w, &http.Cookie{Name: g.cookieName(), Value: base64.RawURLEncoding.EncodeToString(ledger.Encode(token)), Path: "/",
-		MaxAge: int(sessionLife.Seconds()), HttpOnly: true, Secure: !isLoopback(token.Host), SameSite: http.SameSiteLaxMode})
+		MaxAge: int(sessionLife.Seconds()), HttpOnly: true, Secure: r.TLS != nil || !isLoopback(token.Host), SameSite: http.SameSiteLaxMode})
 	http.Redirect(w, r, console.Prefix+"/"+g.channel.Name+"/", http.StatusSeeOther)
 }
 

@@ -121,7 +121,8 @@ func rejected(err error) bool {
 // conclusive reports whether an error is a conclusive rejection, which any other node would give too.
 func conclusive(err error) bool {
 	code, ok := reason.CodeOf(err)
-	if !ok || !rejected(err) || code == reason.NotFound || code == reason.UnknownChannel || code == reason.Held {
+	atOneNode := code == reason.NotAReader || code == reason.ReaderCredential // It may be behind, or have a wrong clock.
+	if !ok || !rejected(err) || atOneNode || code == reason.NotFound || code == reason.UnknownChannel || code == reason.Held {
 		return false
 	}
 	status := problem.Status(code)

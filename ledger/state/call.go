@@ -130,6 +130,9 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if payer.Role == ledger.KeyRoleGovernance || payer.Role == ledger.KeyRoleAdmin {
 		return nil, reason.New(reason.NotAuthorised, "only a service key can call contracts")
 	}
+	if h.imported(tx.Signers[0], nil) != nil { // A thief could otherwise use a revoked device's roles as a service key.
+		return nil, reason.New(reason.NotASigner, "key %x belongs to an imported device", tx.Signers[0])
+	}
 	record, no := h.open()
 	if no != nil {
 		return nil, no
