@@ -40,7 +40,7 @@ func channelVerbs() []verb {
 		}, known, true, nil},
 		{"channel propose", "channel propose", (*world).wished, sign, []string{"channel", "records", "entries", "receipts", "transactions"}, true, logged((*world).states)},
 		{"channel announce", "channel announce", (*world).furthered, sign, []string{"channel", "receipts", "transactions"}, true, logged((*world).states)},
-		{"channel list", "channel list", (*world).furthered, bare, []string{"records", "entries", "receipts"}, true, nil},
+		{"channel list", "channel list", (*world).furthered, bare, []string{"records", "receipts"}, true, nil},
 		{"channel proof", "channel proof", (*world).furthered, func(_ *world, dir string) []string {
 			return []string{"--out", dir + ".channel", filepath.Base(dir)}
 		}, []string{"records", "receipts", "entries"}, true, (*world).provesChannel},
