@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -55,11 +56,16 @@ func (p *Provider) beginLink(ctx context.Context, in ceremonyResult) (*ceremony,
 	if err != nil {
 		return nil, err
 	}
+	return p.linkCeremony(ctx, who, in.Link)
+}
+
+// linkCeremony begins the creation of a passkey by the holder of a link.
+func (p *Provider) linkCeremony(ctx context.Context, who *person.Person, token string) (*ceremony, error) {
 	options, err := p.creationOptions(ctx, who)
 	if err != nil {
 		return nil, err
 	}
-	options.Challenge = linkChallenge(in.Link)
+	options.Challenge = linkChallenge(token)
 	return &ceremony{Options: options}, nil
 }
 

@@ -75,12 +75,8 @@ func (p *Provider) beginOnboarding(w http.ResponseWriter, r *http.Request, s *se
 	if err != nil {
 		return err
 	}
-	options, err := p.creationOptions(r.Context(), who)
-	if err != nil {
-		return err
-	}
-	options.Challenge = linkChallenge(in.Link)
-	p.reply(w, ceremony{Options: options}, nil)
+	begun, err := p.linkCeremony(r.Context(), who, in.Link)
+	p.reply(w, begun, err)
 	return nil
 }
 

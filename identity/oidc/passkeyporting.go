@@ -101,12 +101,7 @@ func (p *Provider) beginArrival(ctx context.Context, in ceremonyResult) (*ceremo
 	if err != nil {
 		return nil, err
 	}
-	options, err := p.creationOptions(ctx, m.newcomer())
-	if err != nil {
-		return nil, err
-	}
-	options.Challenge = linkChallenge(in.Link)
-	return &ceremony{Options: options}, nil
+	return p.linkCeremony(ctx, m.newcomer(), in.Link)
 }
 
 // registerArrival keeps the new passkey for this browser, and sends the browser to the old operator.

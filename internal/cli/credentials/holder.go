@@ -81,63 +81,47 @@ such as age_over_21, which the operator computes from the claim birthdate.`,
 	return cmd
 }
 
-func newOffer() *cobra.Command {
+// personCommand completes a command that posts its one argument to a route, and prints the answer as JSON or as a line.
+func personCommand[Out any](cmd *cobra.Command, path string, line func(Out) string) *cobra.Command {
 	var svc cli.Service
-	cmd := &cobra.Command{
-		Use:   "offer PERSON [--json]",
-		Short: "Create an offer for a subscriber's OpenID4VCI wallet",
-		Long: `Print a credential offer, which the person opens or scans with a wallet. It works once, for ten minutes. Whoever uses it
-gets the person's credentials, and renews them until you run "quorate credential revoke".`,
-		Example: "  quorate credential offer +8613800000001",
-		Args:    cli.Args(cobra.ExactArgs(1)),
-	}
 	svc.Flags(cmd)
 	asJSON := cli.JSONFlag(cmd)
+	cmd.Args = cli.Args(cobra.ExactArgs(1))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		api, err := svc.Client()
 		if err != nil {
 			return err
 		}
-		var offer credential.Offer
-		if err := api.Call(cmd.Context(), http.MethodPost, service.OfferPath, service.PersonRequest{Person: args[0]}, &offer); err != nil {
-			return err
-		}
-		if *asJSON {
-			return cli.PrintJSON(cmd.OutOrStdout(), offer)
-		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), offer.URL)
-		return err
-	}
-	return cmd
-}
-
-func newRevoke() *cobra.Command {
-	var svc cli.Service
-	cmd := &cobra.Command{
-		Use:     "revoke PERSON [--json]",
-		Short:   "Revoke all of a subscriber's credentials",
-		Long:    "Revoke all of a subscriber's credentials and disconnect their wallets. Suspending or erasing a person does this too.",
-		Example: "  quorate credential revoke +8613800000001",
-		Args:    cli.Args(cobra.ExactArgs(1)),
-	}
-	svc.Flags(cmd)
-	asJSON := cli.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		api, err := svc.Client()
-		if err != nil {
-			return err
-		}
-		var result service.Revocation
-		if err := api.Call(cmd.Context(), http.MethodPost, service.RevokePath, service.PersonRequest{Person: args[0]}, &result); err != nil {
+		var result Out
+		if err := api.Call(cmd.Context(), http.MethodPost, path, service.PersonRequest{Person: args[0]}, &result); err != nil {
 			return err
 		}
 		if *asJSON {
 			return cli.PrintJSON(cmd.OutOrStdout(), result)
 		}
-		cli.PrintLine(cmd.OutOrStdout(), "Revoked %s.", cli.Count(int(result.Revoked), "credential"))
-		return nil
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), line(result))
+		return err
 	}
 	return cmd
+}
+
+func newOffer() *cobra.Command {
+	return personCommand(&cobra.Command{
+		Use:   "offer PERSON [--json]",
+		Short: "Create an offer for a subscriber's OpenID4VCI wallet",
+		Long: `Print a credential offer, which the person opens or scans with a wallet. It works once, for ten minutes. Whoever uses it
+gets the person's credentials, and renews them until you run "quorate credential revoke".`,
+		Example: "  quorate credential offer +8613800000001",
+	}, service.OfferPath, func(offer credential.Offer) string { return offer.URL })
+}
+
+func newRevoke() *cobra.Command {
+	return personCommand(&cobra.Command{
+		Use:     "revoke PERSON [--json]",
+		Short:   "Revoke all of a subscriber's credentials",
+		Long:    "Revoke all of a subscriber's credentials and disconnect their wallets. Suspending or erasing a person does this too.",
+		Example: "  quorate credential revoke +8613800000001",
+	}, service.RevokePath, func(r service.Revocation) string { return "Revoked " + cli.Count(int(r.Revoked), "credential") + "." })
 }
 
 func newPresent() *cobra.Command {
