@@ -219,7 +219,7 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateExpiryImminent",alertstate="firing",job="quorate-ExpiryImminent"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateRenewalFailed",alertstate="firing",job="quorate-RenewalFailed"})',
-          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 5}]}
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 6}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateTaskFailing",alertstate="firing",job="quorate-TaskFailing"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateQuotaNearLimit",alertstate="firing",job="quorate-QuotaNearLimit"})',
