@@ -4,10 +4,12 @@ package credential
 // code the wallet exchanges for an access token and a refresh token. Each exchange replaces both.
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/person"
@@ -72,16 +74,23 @@ func (i *Issuer) holder(ctx context.Context, did, loginKey string) (*person.Pers
 	return p, nil
 }
 
-// exchange uses up an offer's code or a refresh token, and returns new tokens.
+// exchange uses up an offer's code or a refresh token, and returns new tokens. A refresh token that was used before
+// disconnects its wallet, because one of the two users is a thief (RFC 9700, section 4.14.2).
 func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access, refresh string, err error) {
-	access, refresh = rand.Text(), rand.Text()
+	family := rand.Text()
+	if grantType == grantRefresh {
+		family, _, _ = strings.Cut(secret, ".")
+	}
+	access, refresh = rand.Text(), family+"."+rand.Text()
 	now := i.cfg.Now()
 	changed, err := store.Changed(i.cfg.DB.ExecContext(ctx, `UPDATE credential_wallets
-		SET secret = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5 WHERE secret = $6 AND grant_type = $7 AND expires > $8`,
+		SET secret = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5, family = $9
+		WHERE secret = $6 AND grant_type = $7 AND expires > $8`,
 		digest(refresh), grantRefresh, now.Add(walletLifetime).UnixMilli(), digest(access), now.Add(offerLifetime).UnixMilli(),
-		digest(secret), grantType, now.UnixMilli()))
+		digest(secret), grantType, now.UnixMilli(), digest(family)))
 	if err == nil && !changed {
-		err = reason.New(reason.BadGrant, "ask for a new credential offer")
+		_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE family = $1`, digest(family))
+		err = cmp.Or[error](err, reason.New(reason.BadGrant, "ask for a new credential offer"))
 	}
 	return access, refresh, err
 }

@@ -104,8 +104,14 @@ func testWallets(t *testing.T, db *sql.DB) {
 	w.answers("an old offer", w.token(offer), "invalid_grant")
 	w.answers("an old access token", w.fetch(tokens, 1), "invalid_token")
 	renewed := w.renew(tokens)
-	w.answers("a used refresh token", w.renew(tokens), "invalid_grant")
 	w.answers("after a renewal", w.fetch(renewed, 1), nil)
+	tokens = w.token(w.offer(w.alice, ""))
+	thief := w.renew(w.renew(tokens))
+	w.answers("a used refresh token", w.renew(tokens), "invalid_grant")
+	w.answers("the thief's access token", w.fetch(thief, 1), "invalid_token")
+	w.answers("the thief's refresh token", w.renew(thief), "invalid_grant")
+	renewed = w.renew(renewed)
+	w.answers("another wallet", renewed, nil)
 	expect(t, "cleaning up", w.one.maintain(ctx, w.now()), reason.Accepted)
 
 	for range maxWallets {

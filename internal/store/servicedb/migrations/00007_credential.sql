@@ -17,6 +17,7 @@ CREATE TABLE credential_wallets (
     did            TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
     login_key      TEXT NOT NULL,    -- the id of the key that asked for the offer; empty if an admin did
     access         TEXT UNIQUE,      -- the hash of the access token
+    family         TEXT UNIQUE,      -- the hash of the part that all refresh tokens of the wallet share
     access_expires BIGINT
 );
 CREATE INDEX credential_wallets_by_person ON credential_wallets (did);
