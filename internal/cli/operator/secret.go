@@ -32,6 +32,7 @@ subject identifiers stay the same. The CA's key and the service key are not in t
 		Example: "  quorate serve secret replace-signing-keys",
 	}, service.SecretsPath+"replace-signing-keys", nil, nil, func(w io.Writer, r service.ReplacedKeys) error {
 		cli.PrintLine(w, "Replaced the keys of these components: %s.", strings.Join(r.Components, ", "))
+		cli.PrintLine(w, "If you use the webhook or a call-out, also run: quorate webhook rotate --overlap 0")
 		return nil
 	})
 	return noun("secret", "The keys that protect the secrets in the database", list, newSecretAdd(), rotate, newSecretRemove(), replace)
