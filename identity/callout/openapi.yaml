@@ -67,7 +67,7 @@ components:
       properties:
         type:
           type: string
-          enum: [onboarding.link, login.request, key.added, key.removed, key.removal-scheduled]
+          enum: [onboarding.link, login.request, key.added, key.removed, key.removal-scheduled, person.ported]
           description: |
             - onboarding.link has url and language. Send the link to the number, by SMS for example. It is a secret.
             - login.request has kind, app_origin and app_name. Wake your phone app. If it also has url, send that link:
@@ -75,6 +75,7 @@ components:
             - key.added and key.removed have did, key_id and key_kind. Tell the person, through a channel that a thief of
               their SIM does not control if you have one.
             - key.removal-scheduled also has remove_at. Tell the person that they can object on their account page until then.
+            - person.ported has did. Tell the person that their account has moved to another operator.
         timestamp: {type: string, format: date-time}
         data:
           type: object

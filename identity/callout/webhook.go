@@ -22,6 +22,7 @@ const (
 	LoginRequest   = "login.request"
 	KeyAdded       = "key.added"
 	KeyRemoved     = "key.removed"
+	PersonPorted   = "person.ported"
 
 	KeyRemovalScheduled = "key.removal-scheduled"
 )
@@ -101,16 +102,17 @@ func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
 }
 
 // Prepare returns an event's id, and the function that queues it in the caller's transaction. The sender names the party
-// that caused the event. Prepare fails with reason.WebhookQueueFull.
+// that caused the event. Prepare fails with reason.WebhookQueueFull, except for the loss of a key or of a person. Those
+// must be neither refused nor hidden, and there are only as many as were added before.
 //
 // An event without a DID is queued only if its number belongs to an active subscriber, and the caller does not learn
-// whether it does. An event in the lane Notices is held until Settle is called.
+// whether it does. An event in the lane Notices is held until Settle is called. PersonPorted is not, and outlives its person.
 func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event) (id string, queue func(*store.Tx), err error) {
 	var own int
 	if err := w.reads.QueryRowContext(ctx, `SELECT count(*) FROM webhook_events WHERE sender = $1`, sender).Scan(&own); err != nil {
 		return "", nil, err
 	}
-	if own >= maxPerSender || w.queued[lane].Load() >= MaxQueued {
+	if (own >= maxPerSender || w.queued[lane].Load() >= MaxQueued) && e.Type != KeyRemoved && e.Type != PersonPorted {
 		return "", nil, reason.New(reason.WebhookQueueFull, "")
 	}
 	id, now := "msg_"+rand.Text(), w.cfg.Now()
@@ -119,8 +121,10 @@ func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event
 	if err == nil {
 		body, err = w.cfg.Secrets.Encrypt(ctx, w.reads, bodyColumn, id, body)
 	}
-	held, due := 0, now
-	if lane == Notices {
+	held, due, person := 0, now, "did"
+	if e.Type == PersonPorted {
+		person = "NULL"
+	} else if lane == Notices {
 		held, due = 1, now.Add(holdTime)
 	}
 	owner, name := `did = $9`, e.Data.DID
@@ -129,7 +133,7 @@ func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event
 	}
 	return id, func(tx *store.Tx) {
 		tx.Change(`INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires_at)
-			SELECT $1, $2, $10, $3, did, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
+			SELECT $1, $2, $10, $3, `+person+`, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
 			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.ExpiresAt.UnixMilli(), name, sender)
 	}, err
 }
@@ -175,7 +179,8 @@ type Delivery struct {
 	expiresAt time.Time
 }
 
-const selectDeliveries = `SELECT id, type, did, created_at, attempts, next_at, last_error, body, held, expires_at FROM webhook_events WHERE `
+const selectDeliveries = `SELECT id, type, coalesce(did, ''), created_at, attempts, next_at, last_error, body, held, expires_at
+	FROM webhook_events WHERE `
 
 func (d *Delivery) columns() []any {
 	return []any{&d.ID, &d.Type, &d.DID, store.Millis(&d.CreatedAt), &d.Attempts, store.Millis(&d.NextAttempt), &d.LastError,

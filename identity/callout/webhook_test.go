@@ -173,6 +173,10 @@ func (r *rig) testLimit(t *testing.T) {
 	if code, _ := reason.CodeOf(r.queue(w, Anonymous)); code != reason.WebhookQueueFull || r.queue(w, Notices) != nil {
 		t.Errorf("a full lane gives %v, or blocks another", code)
 	}
+	w.queued[Notices].Store(MaxQueued)
+	if _, _, err := w.Prepare(t.Context(), Notices, "flooder", Event{Type: KeyRemoved}); err != nil {
+		t.Errorf("a flood hides the removal of a key: %v", err)
+	}
 }
 
 func TestURLsNeedTLS(t *testing.T) {

@@ -167,7 +167,7 @@ func TestPortingInChromium(t *testing.T) {
 	old := c.takePasskeys()
 
 	// Both operators are on localhost, so the authenticator would offer each of them the other's passkey.
-	run(c, chromedp.Navigate(must(two.NewPortingLink(aliceNumber, "op-one")).URL))
+	run(c, chromedp.Navigate(must(two.NewPortingLink(t.Context(), aliceNumber, "op-one")).URL))
 	c.click("#create-passkey")
 	c.read("#by-passkey", "id")
 	next := c.takePasskeys()

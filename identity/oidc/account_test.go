@@ -158,6 +158,49 @@ func TestLostPhone(t *testing.T) {
 	expect(t, errOf(alice.Pending(ctx)), reason.UnknownPerson)
 }
 
+func TestWeakerKeyCannotLockTheOwnerOut(t *testing.T) {
+	o := newWorld(t).operator("op-one").connect(true)
+	alice := o.enrol(aliceNumber, "Alice")
+	own := o.endorsedPasskey(alice)
+	intruder := o.endorsedPasskey(alice) // This one is cooling off.
+	thief, card := o.visitWithPasskey(intruder), o.visitWithCard(alice)
+	for range maxApproved {
+		intruder.ceremony(func() (*tab, string, object) {
+			b := newTab().open(o.cfg.Issuer+accountPath).submit("start", "method", "passkey")
+			return b, b.url + "/passkey", object{}
+		}())
+	}
+	b := o.visitWithPasskey(own)
+	thief.submit("lost").shows(t, http.StatusOK, `id="account"`)
+	card.submit("lost").shows(t, http.StatusOK, `id="account"`)
+	b.submit("edit-key", "remove", o.keysOfPerson(alice.did)[2].ID()).shows(t, http.StatusOK, `id="account"`)
+}
+
+func TestSIMChangeEndsTheOldCard(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	o := w.operator("op-one").connect(true)
+	alice, bob := o.enrol(aliceNumber, "Alice"), o.enrol(bobNumber, "Bob")
+	w.skip(time.Hour)
+	swapped, card := w.now(), must(person.ProvePossession(newCard(), aliceNumber))
+	must(o.cfg.Persons.AddKey(ctx, alice.did, person.NewKey{Card: &card}))
+	o.only(callout.KeyAdded)
+	for _, s := range []*subscriber{alice, bob} {
+		change := person.Change{Person: s.did, Event: person.SIMChange, Date: swapped}
+		if r := must(o.cfg.Persons.Apply(ctx, change, change)); r[0].Err != nil || r[0].Existing || !r[1].Existing {
+			t.Errorf("the results are %+v", r)
+		}
+		o.only(callout.KeyRemoved)
+		expect(t, errOf(s.Pending(ctx)), reason.UnknownPerson)
+	}
+	if keys := o.keysOfPerson(alice.did); len(keys) != 1 || keys[0].ID() != card.Key().ID() {
+		t.Errorf("Alice has the keys %+v", keys)
+	}
+	w.skip(30 * 24 * time.Hour)
+	if _, notice := o.onboard(bobNumber); notice.CoolingOffUntil.IsZero() {
+		t.Error("Bob counts as a person who never had a key")
+	}
+}
+
 // ledgerTime is the time at which the ledger in memory stands. A porting expires by that clock.
 var ledgerTime = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
@@ -181,12 +224,18 @@ func TestPortingWithAPasskey(t *testing.T) {
 	alice, shop := one.enrol(aliceNumber, "Alice"), one.register(Registration{})
 	sub := shop.claims(shop.signInVia(one, alice))["sub"]
 	old, next := one.endorsedPasskey(alice), two.authenticator()
+	expect(t, errOf(two.PortIn(ctx, alice.porting(two, nil))), reason.PortingNotSigned) // The card cannot end the passkey.
 	must(one.cfg.Persons.RemoveKey(ctx, alice.did, one.keysOfPerson(alice.did)[0].ID()))
-	link := must(two.NewPortingLink(aliceNumber, "op-one"))
+
+	t.Log("a newer link ends a move that has begun")
+	leaked := confirmMove(t, must(two.NewPortingLink(ctx, aliceNumber, "op-one")), old, two.authenticator())
+	w.skip(time.Second)
+	link := must(two.NewPortingLink(ctx, aliceNumber, "op-one"))
+	leaked.open(leaked.next.String()).shows(t, http.StatusBadRequest, "porting-outdated")
 
 	t.Log("a forged link, and a link for another number")
 	has(t, next.ceremony(newTab(), two.cfg.Issuer+portInPath, object{"link": encodeJSON(move{Phone: aliceNumber}) + ".mac"}), "code", float64(reason.PortingOutdated))
-	b := confirmMove(t, must(two.NewPortingLink(bobNumber, "op-one")), old, next)
+	b := confirmMove(t, must(two.NewPortingLink(ctx, bobNumber, "op-one")), old, next)
 	b.open(b.next.String()).shows(t, http.StatusBadRequest, "porting-not-signed")
 
 	t.Log("a result that belongs to another browser's passkey")

@@ -193,7 +193,8 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	if who.Status != login.Active {
 		return reason.New(reason.PersonSuspended, "")
 	}
-	if err := cmp.Or(checkConsent(r, a.Consent), p.sessions.countApproval(who.DID)); err != nil {
+	// Each key has its own count, so that the thief of one cannot keep the person from signing in and removing it.
+	if err := cmp.Or(checkConsent(r, a.Consent), p.sessions.countApproval("login "+a.KeyID)); err != nil {
 		return err
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)

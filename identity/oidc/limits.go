@@ -31,7 +31,7 @@ const (
 	// freeShares is the number of addresses for which an address must leave as much room as it takes.
 	freeShares = 100
 
-	// maxApproved is how many logins one person completes at one instance within pageLifetime. The audit trail keeps each
+	// maxApproved is how many logins one key approves at one instance within pageLifetime. The audit trail keeps each
 	// for years, so one subscriber could otherwise fill the database.
 	maxApproved = 200
 	// maxKept is how many logins of one person to one app the provider keeps, and how many signed-in browsers.
@@ -105,7 +105,7 @@ func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 	return allowance(t.perAddress, t.anonymous), nil
 }
 
-// countApproval fails with reason.LoginFlood if a person, or a person at one app, has reached maxApproved.
+// countApproval fails with reason.LoginFlood if a key, or a person at one app, has reached maxApproved.
 func (t *sessions) countApproval(did string) error {
 	t.approving.Lock()
 	defer t.approving.Unlock()

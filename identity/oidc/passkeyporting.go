@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -65,16 +66,37 @@ func (p *Provider) moveIn(kind, token string) (m move, err error) {
 }
 
 // NewPortingLink returns the link with which the holder of a number moves here from another operator. The caller must
-// have checked that the recipient is that person.
-func (p *Provider) NewPortingLink(number, from string) (*PasskeyLink, error) {
+// have checked that the recipient is that person. The number's earlier link stops working.
+func (p *Provider) NewPortingLink(ctx context.Context, number, from string) (*PasskeyLink, error) {
 	if p.passkeys == nil || !phonePattern.MatchString(number) {
 		return nil, reason.New(reason.BadRequest, "the link needs a number in E.164 form, and an issuer with a host name")
 	}
 	if _, err := p.other(from); err != nil {
 		return nil, err
 	}
-	m := move{Operator: from, Phone: number, Expiry: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Second)}
-	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expiry: m.Expiry}, nil
+	m := move{Operator: from, Phone: number, Expiry: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Millisecond)}
+	_, err := p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
+		p.portingLinkID(number), m.Expiry.UnixMilli())
+	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expiry: m.Expiry}, err
+}
+
+// portingLinkID names the row that has the expiry of a number's newest link.
+func (p *Provider) portingLinkID(number string) []byte {
+	return digest(p.target("porting link " + number))
+}
+
+// arrivalIn returns the move in a porting link, unless a newer link has replaced it.
+func (p *Provider) arrivalIn(ctx context.Context, link string) (move, error) {
+	m, err := p.moveIn(arrivalCookie, link)
+	if err != nil {
+		return m, err
+	}
+	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
+		p.portingLinkID(m.Phone), m.Expiry.UnixMilli()), new(int))
+	if err == nil && !newest {
+		err = reason.New(reason.PortingOutdated, "a newer link has replaced this one")
+	}
+	return m, err
 }
 
 func (p *Provider) mountPorting(mux *http.ServeMux) {
@@ -97,7 +119,7 @@ func (m move) newcomer() *person.Person {
 }
 
 func (p *Provider) beginArrival(ctx context.Context, in ceremonyResult) (*ceremony, error) {
-	m, err := p.moveIn(arrivalCookie, in.Link)
+	m, err := p.arrivalIn(ctx, in.Link)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +132,7 @@ func (p *Provider) registerArrival(w http.ResponseWriter, r *http.Request) error
 	if err := readJSON(r, &in); err != nil {
 		return err
 	}
-	m, err := p.moveIn(arrivalCookie, in.Link)
+	m, err := p.arrivalIn(r.Context(), in.Link)
 	if err != nil {
 		return err
 	}
@@ -196,7 +218,7 @@ func (p *Provider) finishArrival(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var request person.Porting
-	m, err := p.moveIn(arrivalCookie, link)
+	m, err := p.arrivalIn(r.Context(), link)
 	if err != nil || !decodeJSON(r.FormValue("request"), &request) {
 		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
 	}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/store"
@@ -160,4 +161,14 @@ func TestPortingWithoutThePerson(t *testing.T) {
 	refused("a suspension", two, request, reason.PersonSuspended)
 	two.enrol(aliceNumber, "Another Alice")
 	refused("a number in use", two, request, reason.PhoneTaken)
+}
+
+func TestOldOperatorAnnouncesAPorting(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	one, two := w.operator("op-one").connect(true), w.operator("op-two")
+	must(two.PortIn(ctx, one.enrol(aliceNumber, "Alice").porting(two, nil)))
+	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
+	if notice := one.only(callout.PersonPorted); notice.Phone != aliceNumber || one.count("persons") != "0" {
+		t.Errorf("the notice is %+v", notice)
+	}
 }

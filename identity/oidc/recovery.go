@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 const shownSignIns = 10
@@ -62,12 +63,22 @@ func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) 
 	}
 	all, err := p.sessions.of(ctx, did)
 	for _, s := range all {
-		if s.id != a.session.id {
+		if s.id != a.session.id && !p.outranks(s, a) {
 			failures = append(failures, p.sessions.delete(ctx, s))
 		}
 	}
 	return errors.Join(append(failures, err, p.revokeCredentials(ctx, r, a),
 		p.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.lost-phone", Target: "person:" + did, Result: audittrail.OK}))...)
+}
+
+// outranks reports whether a session is a visit to the account page with a stronger key than that of a. Such a visit
+// stays, or a thief could keep signing the person out until the cooling-off period is over.
+func (p *Provider) outranks(s *session, a *account) bool {
+	if s.Flow != flowAccount || s.Local == nil {
+		return false
+	}
+	key, now := a.person.Key(s.Local.KeyID), p.cfg.Now()
+	return key != nil && !key.CoolingOff(now) && (a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
 }
 
 func (p *Provider) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {

@@ -16,12 +16,13 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // Events that a Change reports.
 const (
 	Update      = "update"      // changes claims or the number; the DID and every sub stay
-	SIMChange   = "sim-change"  // the number has got another SIM
+	SIMChange   = "sim-change"  // the number has got another SIM, which ends the keys of earlier cards
 	Termination = "termination" // the contract has ended; see ScheduleErasure
 	Recycled    = "recycled"    // like Termination, and the number is free for its next owner at once
 	Ported      = "ported"      // like Recycled, but the number has left for the operator To without its subscriber's DID
@@ -72,7 +73,9 @@ type step struct {
 	phone      string  // the number before the change; empty if the person has none
 	old        *Person // nil if the change ends the subscription
 	next       Record
-	commitment []byte // of next, if that differs from the old record
+	commitment []byte   // of next, if that differs from the old record
+	dropped    []string // the ids of the keys that next lacks
+	notices    notices
 }
 
 // Apply applies up to MaxEnrolments changes in order, and returns a result for each. Existing is set if a change had been
@@ -186,8 +189,17 @@ func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
 	if moved {
 		next.Link = nil
 	}
-	st.next = next
-	return nil
+	// Whoever has the replaced card must no longer pass for the holder of the number's SIM.
+	for _, k := range st.old.Keys {
+		if st.Event == SIMChange && k.Kind == login.Card && k.AddedAt.Unix() < st.Date.Unix() {
+			next.Keys, next.KeyChangedAt, next.HadKey, next.Link = without(next.Keys, k.ID()), s.now(), true, nil
+			st.dropped = append(st.dropped, k.ID())
+		}
+	}
+	if st.next = next; st.dropped != nil {
+		st.notices, err = s.noticesOf(ctx, st.old, &next)
+	}
+	return err
 }
 
 // retracts reports whether the change makes something untrue that a credential may say.
@@ -235,6 +247,7 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 			if st.result.Err = refusals[i]; registry.Refused(refusals[i], refusedChanged) {
 				st.result.Err = reason.New(reason.PersonChanged, "")
 			}
+			s.settleNotices(ctx, st.notices, st.result.Err)
 		}
 	}
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
@@ -249,13 +262,16 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 
 // stageChange stores a step's record, unless it equals the old one.
 func (s *Service) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
-	if !st.retracts() && len(st.next.Claims) == len(st.old.Claims) && st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
+	if !st.retracts() && st.dropped == nil && len(st.next.Claims) == len(st.old.Claims) && st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
 		st.result.Existing = true
 		return nil
 	}
 	st.next.Version++
 	s.cfg.Trail.Record(tx, keyChange(st.old.DID, "person."+st.Event, st.next.Version))
 	st.revokeCredentials(tx)
+	for _, queue := range st.notices {
+		queue(tx)
+	}
 	st.commitment, err = storeRecord(ctx, tx, st.old.DID, st.next)
 	return err
 }
@@ -273,6 +289,9 @@ func (st *step) complete(tx *store.Tx) {
 	did := st.old.DID
 	st.revokeCredentials(tx)
 	tx.Change(`DELETE FROM match_subscribers WHERE did = $1`, did)
+	for _, id := range st.dropped {
+		tx.Change(`DELETE FROM person_keys WHERE id = $1 AND did = $2`, id, did)
+	}
 	commitment := st.commitment
 	if commitment == nil {
 		commitment = st.old.Commitment

@@ -121,7 +121,7 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	return s.removeKey(ctx, p, keyID)
 }
 
-// removeKey is RemoveKey for this version of a person. It also cancels the removals that the key has asked for.
+// removeKey is RemoveKey for this version of a person.
 func (s *Service) removeKey(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
 	switch {
 	case p.Key(keyID) == nil:
@@ -129,17 +129,22 @@ func (s *Service) removeKey(ctx context.Context, p *Person, keyID string) (_ *Pe
 	case len(p.Keys) == 1:
 		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
 	}
-	others := slices.DeleteFunc(slices.Clone(p.Keys), func(k Key) bool { return k.ID() == keyID })
+	if p, err = s.replaceKeys(ctx, p, without(p.Keys, keyID), "key.remove"); err != nil {
+		return nil, err
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, p.DID)
+	return p, err
+}
+
+// without returns a copy of keys that lacks one key, and the removals that this key has asked for.
+func without(keys []Key, keyID string) []Key {
+	others := slices.DeleteFunc(slices.Clone(keys), func(k Key) bool { return k.ID() == keyID })
 	for i := range others {
 		if others[i].Removal.By == keyID {
 			others[i].Removal = Removal{}
 		}
 	}
-	if p, err = s.replaceKeys(ctx, p, others, "key.remove"); err != nil {
-		return nil, err
-	}
-	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, p.DID)
-	return p, err
+	return others
 }
 
 // keyChange returns the audit event of a change to a person's keys. It is recorded as started together with the

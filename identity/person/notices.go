@@ -45,14 +45,24 @@ func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notic
 				data.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0).UTC()
 			}
 			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, p.DID, callout.Event{Type: kind, Data: data})
-			if err == nil {
-				list[id] = queue
-			} else if kind != callout.KeyRemoved || !is(err, reason.WebhookQueueFull) {
+			if err != nil {
 				return nil, err
 			}
+			list[id] = queue
 		}
 	}
 	return list, nil
+}
+
+// departureNotice prepares the notice that a person has been ported away.
+func (s *Service) departureNotice(ctx context.Context, did string) (queue func(*store.Tx), err error) {
+	data := callout.Data{DID: did, ExpiresAt: s.now().Add(noticeLifetime)}
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
+	if !found || s.cfg.Webhook == nil {
+		return func(*store.Tx) {}, err
+	}
+	_, queue, err = s.cfg.Webhook.Prepare(ctx, callout.Notices, did, callout.Event{Type: callout.PersonPorted, Data: data})
+	return queue, err
 }
 
 // settleNotices releases or deletes notices once the ledger has decided. Any others are left to ConfirmNotice.

@@ -10,6 +10,7 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -87,6 +88,9 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	case by.CoolingOff(s.now()):
 		return Key{}, reason.New(reason.KeyCoolingOff, "the key can sign a porting request from %s",
 			time.Unix(by.CoolingOffUntil, 0).UTC().Format(time.RFC3339))
+	case kind == login.Card && slices.ContainsFunc(p.Keys, func(k Key) bool { return k.Kind == login.Passkey && !k.CoolingOff(s.now()) }):
+		// Porting ends all other keys, and a card cannot remove such a passkey at once.
+		return Key{}, reason.New(reason.PortingNotSigned, "the person has a passkey, so they must port with a porting link or remove it first")
 	case r.NewCard == nil && r.NewPasskey == nil:
 		return *by, nil
 	}
@@ -254,7 +258,10 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 			continue
 		}
 		gone := entry.Operator != s.cfg.Ledger.Operator()
-		err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone) })
+		notice, err := s.departureNotice(ctx, d.did)
+		if err == nil {
+			err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone, notice) })
+		}
 		if err == nil && gone {
 			err = store.Scrub(ctx, s.cfg.DB)
 		}
@@ -266,11 +273,12 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 }
 
 // settle ends a departure. If the person is not gone, a change of their record has cancelled the release.
-func settle(ctx context.Context, tx *store.Tx, d departure, gone bool) ([]withdrawal, error) {
+func settle(ctx context.Context, tx *store.Tx, d departure, gone bool, notice func(*store.Tx)) ([]withdrawal, error) {
 	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
 	if err != nil || !first || !gone {
 		return nil, err
 	}
+	notice(tx)
 	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
 	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons WHERE did = $1 AND phone IS NOT NULL
 		ON CONFLICT (phone) DO UPDATE SET did = excluded.did, holder = '', recipient = '', expires = 0, signature = NULL

@@ -64,7 +64,7 @@ func newPersonReport() *cobra.Command {
 		Short: "Report a SIM change, a termination, or a recycled or ported number",
 		Long: `Report what has happened to a subscriber or a number. EVENT is one of these:
 
-  sim-change   The number has got another SIM.
+  sim-change   The number has got another SIM. The keys of cards that were added before the date are removed.
   termination  The contract has ended. The person is suspended at once and erased after a day.
   recycled     The same, and the number is free for its next owner at once. This also takes a ported number back.
   ported       The same, and the operator --to may assert the number. A porting by "quorate person port-in" needs no report.`,

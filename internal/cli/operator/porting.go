@@ -135,7 +135,7 @@ func newPortingLink() *cobra.Command {
 		Short: "Create a link with which a person ports with a passkey",
 		Long: `Print a link for a subscriber of another operator who has a passkey there. They open it, create a passkey here, and
 confirm the move at their operator. The link lasts 24 hours. Check who the person is first, and give the link only to
-them. Never send it through the old operator, for example by SMS to the number.`,
+them. Never send it through the old operator, for example by SMS to the number. A newer link cancels it.`,
 		Example: `  quorate person porting-link +8613800000001 --from op-one --service "$OP_TWO_SERVICE"`,
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}

@@ -143,8 +143,8 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 			return provider.PreviewDisclosure(ctx, o)
 		})
 	add(api, on, persons.Route(PortingLinkPath, "person.porting-link", "Create a link with which a person ports with a passkey.", false),
-		func(_ context.Context, a Arrival) (*oidc.PasskeyLink, error) {
-			return provider.NewPortingLink(a.Phone, a.From)
+		func(ctx context.Context, a Arrival) (*oidc.PasskeyLink, error) {
+			return provider.NewPortingLink(ctx, a.Phone, a.From)
 		})
 	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
 		func(ctx context.Context, r person.Porting) (*persons.View, error) {

@@ -13,7 +13,7 @@ CREATE TABLE webhook_events (
     lane       TEXT NOT NULL,
     sender     TEXT NOT NULL, -- the app, the person or a keyed hash of the address that caused the event
     type       TEXT NOT NULL,
-    did        TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did        TEXT REFERENCES persons ON DELETE CASCADE, -- NULL if the person has been ported away
     body       BYTEA NOT NULL,  -- encrypted
     held       BIGINT NOT NULL, -- 1 while it is unknown whether the change that the event reports took effect
     attempts   BIGINT NOT NULL DEFAULT 0,
