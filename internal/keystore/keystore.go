@@ -16,6 +16,7 @@
 package keystore
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/rand"
 	"errors"
@@ -53,9 +54,11 @@ func Redact(name string) string {
 
 // Permitted reports whether a name that came over the network may be opened. A PKCS#11 URI loads a library and tries a
 // PIN, so it may differ from one of the trusted URIs only in id and object. Likewise, only the fingerprint of a key in an
-// SSH agent may differ. Any other name is permitted.
+// SSH agent may differ. A trusted name may be a file that holds a URI. Any other name is permitted.
 func Permitted(name string, trusted ...string) bool {
-	return !external(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool { return tokenOf(t) == tokenOf(name) })
+	return !external(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool {
+		return tokenOf(cmp.Or(Reference(t), t)) == tokenOf(name)
+	})
 }
 
 // tokenOf returns the parts of a URI that name a token and its PIN, or an agent. It returns "" for any other name.

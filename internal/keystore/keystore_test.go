@@ -58,6 +58,10 @@ func TestErrorsHideThePIN(t *testing.T) {
 
 func TestPermitted(t *testing.T) {
 	const trusted = "pkcs11:module-path=/lib/hsm.so;token=q;id=01;object=ca?pin-source=/run/pin"
+	file := filepath.Join(t.TempDir(), "ca.key")
+	if err := os.WriteFile(file, []byte(trusted+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for name, want := range map[string]bool{
 		"ca-2.key": true,
 		"pkcs11:token=q;module-path=/lib/hsm.so;id=02;object=next?pin-source=/run/pin":        true,
@@ -66,7 +70,7 @@ func TestPermitted(t *testing.T) {
 		"PKCS11:module-path=/lib/hsm.so;token=q?pin-source=/run/pin&module-path=/tmp/evil.so": false,
 		"pkcs11:id=%zz": false,
 	} {
-		if got := keystore.Permitted(name, "ca.key", trusted); got != want {
+		if got := keystore.Permitted(name, "ca.key", trusted); got != want || keystore.Permitted(name, file) != want {
 			t.Errorf("%s: got %t, want %t", name, got, want)
 		}
 	}

@@ -12,12 +12,12 @@ import (
 
 // passphrase returns the passphrase of the key file at path, which name refers to.
 func passphrase(name, path string) ([]byte, error) {
-	file := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE")
+	file, read := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE"), os.ReadFile
 	if u, err := uri.Parse(name); IsURI(name) && err == nil && u.Get("pin-source") != "" {
-		file = u.Get("pin-source")
+		file, read = u.Get("pin-source"), readSmall
 	}
 	if file != "" {
-		data, err := os.ReadFile(file)
+		data, err := read(file)
 		line, _, _ := bytes.Cut(data, []byte("\n"))
 		return bytes.TrimSuffix(line, []byte("\r")), err
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -14,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// maxReference is the maximum size of a file with a URI, in bytes.
+// maxReference is the maximum size of a file with a URI or a passphrase, in bytes.
 const maxReference = 4 << 10
 
 // external reports whether a name is the URI of a key outside the process.
@@ -22,14 +23,29 @@ func external(name string) bool { return scheme(name) == "pkcs11" || scheme(name
 
 // Reference returns the URI in a key file that refers to a key outside the process. It returns "" for any other file.
 func Reference(path string) string {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() > maxReference {
-		return ""
-	}
-	data, _ := os.ReadFile(path) // The caller then reads the file as a key, and reports the error.
+	data, _ := readSmall(path) // The caller then reads the file as a key, and reports the error.
 	if name := strings.TrimSpace(string(data)); external(name) && !strings.Contains(name, "\n") {
 		return name
 	}
 	return ""
+}
+
+// readSmall reads a regular file of at most maxReference bytes. The path may have come through the admin API, so it
+// opens no pipe or device. It does not trust the file's size, which is zero for the endless files in /proc.
+func readSmall(path string) ([]byte, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxReference+1))
+	if len(data) > maxReference {
+		return nil, fmt.Errorf("%s has more than %d bytes", path, maxReference)
+	}
+	return data, err
 }
 
 // openReference opens the key that a file refers to. The file may hold a PIN, and it names a library to load, so it must

@@ -89,7 +89,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
 	set := issuers.Config{DB: s.Env.DB, Instance: host + ":" + cfg.Dir, Chain: chain, Key: cfg.CA.Key, Prepare: c.prepare, Logger: s.Log, Now: s.Now,
 		OpenKey: func(name string) (crypto.Signer, error) {
-			if name != cfg.CA.Key && !keystore.Permitted(name, append([]string{cfg.CA.Key}, cfg.CA.Tokens...)...) {
+			if name != cfg.CA.Key && !keystore.Permitted(name, append([]string{cfg.Path(cfg.CA.Key)}, cfg.CA.Tokens...)...) {
 				return nil, errors.New("the key's PKCS#11 module, token and PIN are not those of ca.key or ca.tokens")
 			}
 			key, err := keystore.Open(cfg.Path(name))
