@@ -74,6 +74,9 @@ func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(
 		if no := r.newAdmins(c, o); no != nil {
 			return no
 		}
+		if no := adminsCanSign(o.Name, next.AdminKeys, next.AdminM); no != nil {
+			return no
+		}
 	}
 	if bytes.Equal(ledger.Encode(next), ledger.Encode(o)) {
 		return reason.New(reason.NothingChanges, "%s", o.Name)

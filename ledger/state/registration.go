@@ -40,7 +40,30 @@ func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 			return reason.New(reason.KeyTaken, "organisation %q lists the same admin key twice", o.Name)
 		}
 	}
+	if no := adminsCanSign(o.Name, o.AdminKeys, o.AdminM); no != nil {
+		return no
+	}
 	return knownProfiles(o.Profiles)
+}
+
+// adminsCanSign checks that the signatures of any m of an organisation's admin keys fit into one transaction. The
+// admins could otherwise not even lower m again. m must not exceed the number of keys.
+func adminsCanSign(name string, keys [][]byte, m uint64) *reason.Error {
+	const fixed, perSigner = 512, 80 // bytes of an envelope with a few operations, and of each signer's id and header
+	sizes, total := make([]int, len(keys)), fixed
+	for i, spki := range keys {
+		if key, err := profile.ParseSPKI(spki); err == nil {
+			sizes[i] = perSigner + key.Kind.Algorithm().SignatureSize
+		}
+	}
+	slices.Sort(sizes)
+	for _, size := range sizes[len(sizes)-int(m):] {
+		total += size
+	}
+	if total > ledger.MaxEnvelope {
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d admins, because their signatures would not fit into a transaction", name, m)
+	}
+	return nil
 }
 
 func knownProfiles(ids []uint64) *reason.Error {
