@@ -61,6 +61,9 @@ func (k *Keeper) keepFurther(name, id string, first *tlog.Policy) (*client.Clien
 	sub.cfg.Copy = k.copyOf(name)
 	// The channel starts again from its first members only when the admin installs another main policy.
 	sub.installed = func() (sourced, error) {
+		if first.PostQuantum() != k.held.policy.PostQuantum() { // The copy would otherwise keep the old kind for good.
+			return sourced{}, fmt.Errorf("channel %s was verified under another kind of trust policy; restart this program", name)
+		}
 		p := *first
 		p.Expires = k.held.policy.Expires
 		return sourced{&p, k.held.source + " " + id}, nil

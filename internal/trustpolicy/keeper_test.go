@@ -424,3 +424,21 @@ func TestInstalledFile(t *testing.T) {
 		})
 	}
 }
+
+// TestFurtherChannelBecomesPostQuantum installs a post-quantum policy while the program runs, and then restarts it.
+func TestFurtherChannelBecomesPostQuantum(t *testing.T) {
+	w, c := newWorld(t), ledgertest.Unfounded(4)
+	founding, signers := c.Founding(4, ledgertest.Quotas{Day: 1, Total: 1})
+	founding.Channel = "b2b"
+	w.want(c.Use(founding, signers), reason.Accepted)
+	b2b := &verify.Further{Channel: ledger.Channel{Name: "b2b", ID: c.Channel}, Set: c.Set}
+	k := w.open()
+	must(k.Further(b2b))
+	w.install(w.set.PolicyOfKind(true, 0, w.issue().Expires))
+	if err := k.Renew(t.Context()); err == nil || !strings.Contains(err.Error(), "restart") {
+		t.Errorf("the running program does not ask for a restart: %v", err)
+	}
+	if !must(w.open().Further(b2b)).Trust().File().PostQuantum() {
+		t.Error("the channel's policy is still classical after a restart")
+	}
+}
