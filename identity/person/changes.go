@@ -120,9 +120,9 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 	if err := st.check(s.now()); err != nil {
 		return err
 	}
-	var eraseAt int64
-	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at FROM persons
-		WHERE did = $1 OR phone = $1`, st.Person), &st.result.DID, &st.phone, &eraseAt)
+	var eraseAt, since int64
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
+		WHERE did = $1 OR phone = $1`, st.Person), &st.result.DID, &st.phone, &eraseAt, &since)
 	if err != nil {
 		return err
 	}
@@ -142,6 +142,9 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 		}
 		if eraseAt != 0 && !st.ends() {
 			return reason.New(reason.ErasurePending, "")
+		}
+		if !st.Date.IsZero() && st.Date.UnixMilli() < since && st.Event != SIMChange { // A late report concerns a former owner.
+			return reason.New(reason.OutdatedEvent, "the subscriber got the number at %s", time.UnixMilli(since).UTC().Format(time.RFC3339))
 		}
 	}
 	switch {
@@ -301,7 +304,8 @@ func (st *step) complete(tx *store.Tx) {
 		return
 	}
 	st.result.Existing = false
-	if !tx.Change(`UPDATE persons SET phone = $2 WHERE did = $1 AND NOT EXISTS (SELECT 1 FROM persons WHERE phone = $2)`, did, st.NewPhone) {
+	if !tx.Change(`UPDATE persons SET phone = $2, phone_since = $3 WHERE did = $1 AND NOT EXISTS (SELECT 1 FROM persons WHERE phone = $2)`,
+		did, st.NewPhone, st.Date.UnixMilli()) {
 		st.result.Err = reason.New(reason.PhoneTaken, "another subscriber has just got the new number; give this one another")
 	} else {
 		st.release(tx)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -109,6 +110,29 @@ func testRecycling(w *world) {
 		must(w.Entry(w.alice)).Status != login.Erased || w.count("persons") != 1 {
 		w.t.Errorf("the number leads to %+v", p)
 	}
+}
+
+func TestLateEventSparesTheNextOwner(t *testing.T) {
+	w := newWorld(t)
+	const moved = "+8613800000077"
+	expect(t, "enrolling", must(w.Enrol(t.Context(), person.Enrolment{Phone: bobPhone, NoCard: true, Date: w.daysAgo(9)}))[0].Err, reason.Accepted)
+	w.apply(person.Change{Person: alicePhone, Event: person.Update, NewPhone: moved, Date: w.daysAgo(9)}, reason.Accepted)
+	for _, phone := range []string{bobPhone, moved} {
+		w.apply(person.Change{Person: phone, Event: person.Recycled, Date: w.daysAgo(10)}, reason.OutdatedEvent)
+		w.apply(person.Change{Person: phone, Event: person.Termination, Date: w.daysAgo(8)}, reason.Accepted)
+	}
+}
+
+func TestPostponedErasureCanBeCancelled(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	expect(t, "erasing", w.ScheduleErasure(ctx, w.alice), reason.Accepted)
+	w.now = w.now.Add(2 * person.ErasureDelay)
+	expect(t, "postponing", store.Transact(ctx, w.db, func(tx *store.Tx) error {
+		person.PostponeErasures(tx, w.now)
+		return nil
+	}), reason.Accepted)
+	expect(t, "maintaining", w.Maintain(ctx), reason.Accepted)
+	expect(t, "cancelling", w.CancelErasure(ctx, w.alice), reason.Accepted)
 }
 
 func TestCancellingKeepsAnEarlierSuspension(t *testing.T) {

@@ -1,15 +1,18 @@
 package person
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/base64"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -33,16 +36,19 @@ type Row struct {
 
 // NewCSVReader reads the first line. A wrong one gives reason.BadPersonData.
 func NewCSVReader(r io.Reader) (*CSVReader, error) {
-	c := &CSVReader{csv: csv.NewReader(r)}
+	buffered := bufio.NewReader(r)
+	if start, _ := buffered.Peek(3); string(start) == "\ufeff" { // Spreadsheets write a byte order mark.
+		_, _ = buffered.Discard(3) // The bytes are in the buffer.
+	}
+	c := &CSVReader{csv: csv.NewReader(buffered)}
 	c.csv.TrimLeadingSpace = true
 	var err error
 	if c.columns, err = c.csv.Read(); err != nil {
 		return nil, reason.New(reason.BadPersonData, "reading the first line of the CSV file: %v", err)
 	}
-	c.columns[0] = strings.TrimPrefix(c.columns[0], "\ufeff") // Spreadsheets write a byte order mark.
 	has := func(name string) bool { return slices.Contains(c.columns, name) }
 	if !has("phone") || !has("event") && !has("card") && !has("no_card") && !(has("public_key") && has("proof")) {
-		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and event, card, no_card, or public_key and proof")
+		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and event, card, no_card, or public_key and proof, with commas between them")
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {
@@ -56,6 +62,9 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 func (c *CSVReader) Read() (Row, error) {
 	fields, err := c.csv.Read()
 	if malformed, ok := errors.AsType[*csv.ParseError](err); ok {
+		if malformed.Line > malformed.StartLine { // An open quote takes in the following lines.
+			malformed.Err = fmt.Errorf("%w; no line up to %d was applied", malformed.Err, malformed.Line)
+		}
 		return Row{Line: malformed.StartLine, Err: reason.New(reason.BadPersonData, "%v", malformed.Err)}, nil
 	}
 	if err != nil {
@@ -68,6 +77,10 @@ func (c *CSVReader) Read() (Row, error) {
 	for i, field := range fields {
 		switch name := c.columns[i]; {
 		case field == "":
+		case !utf8.ValidString(field):
+			row.Err = reason.New(reason.BadPersonData, "the column %s is not UTF-8; save the file as CSV UTF-8", name)
+		case name == "birthdate" && strings.Contains(field, "/"): // A spreadsheet has rewritten it.
+			row.Err = reason.New(reason.BadPersonData, "a birthdate has the form 1990-05-01")
 		case name == "phone":
 			row.Phone = field
 		case name == "event":
@@ -83,7 +96,7 @@ func (c *CSVReader) Read() (Row, error) {
 		case name == "card":
 			row.Card = field
 		case name == "no_card":
-			row.NoCard = field == "true"
+			row.NoCard = strings.EqualFold(field, "true")
 		case name == "public_key":
 			row.SPKI, keyErr = base64.StdEncoding.DecodeString(field)
 		case name == "proof":
@@ -92,7 +105,7 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Claims[name] = ClaimValue(field)
 		}
 	}
-	if row.Err = cmp.Or(dateErr, simErr); row.Err == nil {
+	if row.Err = cmp.Or(row.Err, dateErr, simErr); row.Err == nil {
 		row.Err = row.classify(change, keyErr == nil && proofErr == nil)
 	}
 	return row, nil
@@ -128,8 +141,11 @@ func ParseDate(text string) (time.Time, error) {
 }
 
 // ClaimValue returns the value of a claim's text. That is JSON if the text is true, false, null or a JSON object, such
-// as an address, and otherwise the text.
+// as an address, and otherwise the text. TRUE and FALSE, which spreadsheets write, are booleans too.
 func ClaimValue(text string) (value any) {
+	if text == "TRUE" || text == "FALSE" {
+		return text == "TRUE"
+	}
 	if (text == "true" || text == "false" || text == "null" || strings.HasPrefix(text, "{")) && json.Unmarshal([]byte(text), &value) == nil {
 		return value
 	}

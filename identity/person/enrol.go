@@ -152,8 +152,9 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 	}
 	var eraseAt int64
 	fresh := s.did(login.NewID())
-	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2)
-		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did, erase_at`, fresh, r.Phone).Scan(&result.DID, &eraseAt)
+	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone, phone_since) VALUES ($1, $2, $3)
+		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did, erase_at`,
+		fresh, r.Phone, max(r.Date.UnixMilli(), 0)).Scan(&result.DID, &eraseAt)
 	if err != nil {
 		return nil, err
 	}

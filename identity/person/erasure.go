@@ -100,6 +100,11 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 	return s.Resume(ctx, did)
 }
 
+// PostponeErasures starts the delay of all scheduled erasures again. A restored database has those that were cancelled since.
+func PostponeErasures(tx *store.Tx, now time.Time) {
+	tx.Change(`UPDATE persons SET erase_at = $1 WHERE erase_at > 0`, now.Add(ErasureDelay).UnixMilli())
+}
+
 // eraseDue erases some of the persons whose time has come, and queues their withdrawals.
 func (s *Service) eraseDue(ctx context.Context) error {
 	now := s.now()

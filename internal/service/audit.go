@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/service/accounts"
@@ -73,6 +74,7 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 			accounts.RemoveAll(tx)
 			oidc.EndSessions(tx)
 			credential.DisconnectWallets(tx)
+			person.PostponeErasures(tx, env.Now())
 		}})
 	if err != nil {
 		return err

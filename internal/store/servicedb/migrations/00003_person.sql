@@ -5,6 +5,7 @@
 CREATE TABLE persons (
     did           TEXT PRIMARY KEY,
     phone         TEXT UNIQUE,               -- NULL once the number has been recycled
+    phone_since   BIGINT NOT NULL DEFAULT 0, -- when the person got the number, if that is known
     suspended     BIGINT NOT NULL DEFAULT 0, -- 1 stops logins even before the ledger has the suspension
     erase_at      BIGINT NOT NULL DEFAULT 0, -- when a scheduled erasure is carried out
     was_suspended BIGINT NOT NULL DEFAULT 0  -- before that erasure was scheduled
