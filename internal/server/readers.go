@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -35,6 +36,8 @@ type gate struct {
 	hosts   []string // at which clients reach the node; if empty, the address of the connection
 	now     func() time.Time
 	secret  string // authenticates session cookies, so a restart ends all sessions
+	// spent has the messages of the tokens that started a session. Their links are in proxies' logs and browsers' histories.
+	spent sync.Map
 }
 
 // newGate returns the gate of a private channel, and nil for any other.
@@ -119,7 +122,24 @@ func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error)
 	if no == nil && !profile.VerifySPKI(spki, token.Message(), token.Signature) {
 		no = reason.New(reason.NotAReader, "") // the same as for an unknown key, so that a stranger cannot test key ids
 	}
+	if no == nil && !g.unspent(token, r.URL.Path == SignInPath) {
+		no = reason.New(reason.ReaderCredential, "the link has been used; run quorate channel console")
+	}
 	return token, no
+}
+
+// unspent reports whether a verified token has started no session yet. If spend is true, the token starts one now.
+func (g *gate) unspent(token ledger.ReaderToken, spend bool) bool {
+	message := string(token.Message()) // without the signature, which others can vary
+	if !spend {
+		_, spent := g.spent.Load(message)
+		return !spent
+	}
+	_, spent := g.spent.LoadOrStore(message, nil)
+	if !spent {
+		time.AfterFunc(3*ledger.ReaderTokenLife, func() { g.spent.Delete(message) })
+	}
+	return !spent
 }
 
 // reachedAt reports whether host is this node. The header Host does not count, because whoever replays a token sets it.

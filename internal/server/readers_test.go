@@ -142,6 +142,8 @@ func TestReaderTokens(t *testing.T) {
 	token := p.token("op-two", "service.key")
 	cookie := p.send("GET", server.SignInPath+"?token="+token).Cookies()[0]
 	session := cookie.Name + "=" + cookie.Value
+	p.expect("a used link", reason.ReaderCredential, server.SignInPath+"?token="+token)
+	p.expect("the token of a used link", reason.ReaderCredential, checkpoint, "Authorization", "Bearer "+token)
 	p.expect("a token as a cookie", reason.ReaderCredential, checkpoint, "Cookie", cookie.Name+"="+token)
 	p.expect("a session that extends itself", reason.ReaderCredential, server.SignInPath+"?token="+cookie.Value, "Cookie", session)
 	p.ahead.Add(int64(30 * time.Minute))
@@ -155,6 +157,8 @@ func TestRemovedReaderLosesItsStream(t *testing.T) {
 	p := startPrivate(t)
 	token := p.token("op-two", "service.key")
 	cookie := p.send("GET", server.SignInPath+"?token="+token).Cookies()[0]
+	p.ahead.Add(int64(time.Millisecond)) // The next token differs from the spent one.
+	token = p.token("op-two", "service.key")
 	stream := p.send("GET", "/v1/b2b/events", "Authorization", "Bearer "+token, "Accept", "text/event-stream")
 	if stream.StatusCode != http.StatusOK {
 		t.Fatal(stream.Status)

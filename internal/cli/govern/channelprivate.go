@@ -149,7 +149,7 @@ func newChannelConsole() *cobra.Command {
 		Use:   "console --node URL --policy FILE --reader KEY [--json]",
 		Short: "Print a link that opens a private channel's console in a browser",
 		Long: `Print a link that signs a browser in to a node's console for an hour. Open it within five minutes, and show it to
-nobody. Until then, its token also works in the header "Authorization: Bearer" on every route of that node.`,
+nobody. It works once. Until it is opened, its token also works in the header "Authorization: Bearer" on every route of that node.`,
 		Example: "  quorate channel console --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 		Args:    cli.Args(cobra.NoArgs),
 	}
