@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/csv"
@@ -28,7 +29,7 @@ func (r Row) Errorf(format string, args ...any) error {
 // ReadTable parses a CSV file in UTF-8 whose first line has the columns' titles. The required columns are given in
 // lower case, and must have a value in every row. An error names the line, and has the code reason.BadArguments.
 func ReadTable(data []byte, required ...string) (rows []Row, _ error) {
-	reader := csv.NewReader(bytes.NewReader(bytes.TrimPrefix(data, []byte("\ufeff"))))
+	reader := NewCSVReader(bytes.NewReader(data))
 	titles, err := reader.Read()
 	if err != nil {
 		return nil, Row{Line: 1}.Errorf("no column titles: %v", err)
@@ -79,4 +80,13 @@ func SubmitLines(ctx context.Context, l Ledger, calls []Call, lines []int) (acce
 		}
 	}
 	return accepted, errors.Join(errs...)
+}
+
+// NewCSVReader returns a CSV reader that skips the byte order mark that Excel and PowerShell write.
+func NewCSVReader(r io.Reader) *csv.Reader {
+	buffered := bufio.NewReader(r)
+	if start, _ := buffered.Peek(3); string(start) == "\ufeff" {
+		buffered.Discard(len(start))
+	}
+	return csv.NewReader(buffered)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/sha256"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,7 +72,7 @@ func readEntry(store string, digest []byte) (e entry, _ error) {
 // measure returns the number of rows below a CSV file's header, and the file's SHA-256.
 func measure(r io.Reader) (rows int64, sum []byte, _ error) {
 	hash := sha256.New()
-	reader := csv.NewReader(io.TeeReader(r, hash))
+	reader := scenarios.NewCSVReader(io.TeeReader(r, hash))
 	reader.ReuseRecord = true
 	for rows = -1; ; rows++ {
 		if _, err := reader.Read(); err == io.EOF {

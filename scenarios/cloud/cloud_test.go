@@ -119,8 +119,8 @@ func TestReportCanBeRepeated(t *testing.T) {
 }
 
 func TestReadTraffic(t *testing.T) {
-	got, err := ReadTraffic(strings.NewReader("\ufeffvalue,timestamp\n1.9,2030-01-02 07:59:59\n2e1,2030-01-02 08:00:00\n" +
-		"300,2030-01-02 20:00:00\n4000,2030-01-02T03:00:00+08:00\n"))
+	got, err := ReadTraffic(strings.NewReader("\ufeff\"value\",timestamp\n1.9,2030-01-02 07:59:59\n2e1,2030-01-02 08:00:00\n" +
+		"300,2030-01-02 21:00:00+01:00\n4000,2030-01-02T03:00:00+08:00\n"))
 	day := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	if want := []Day{{day, 4000, 0}, {day.AddDate(0, 0, 1), 20, 301}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v, want %v", got, err, want)

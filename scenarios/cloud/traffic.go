@@ -3,7 +3,6 @@ package cloud
 import (
 	"context"
 	"crypto"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -28,12 +27,11 @@ type Day struct {
 // ReadTraffic adds up a CSV file of samples, and returns the days in order. The column timestamp is RFC 3339, or
 // "2006-01-02 15:04:05" in UTC. The column value is a number of bytes, whose fraction is dropped.
 func ReadTraffic(r io.Reader) ([]Day, error) {
-	reader := csv.NewReader(r)
+	reader := scenarios.NewCSVReader(r)
 	header, err := reader.Read()
 	if err != nil {
 		return nil, fmt.Errorf("reading the header: %w", err)
 	}
-	header[0] = strings.TrimPrefix(header[0], "\ufeff")
 	timeColumn, valueColumn := slices.Index(header, "timestamp"), slices.Index(header, "value")
 	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 { // Another column, such as a unit, could change the count.
 		return nil, errors.New("line 1: the file must have the columns timestamp and value, and no others")
@@ -57,7 +55,7 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 func addSample(days map[time.Time]Day, timestamp, value string) error {
 	t, err := time.Parse(time.DateTime, timestamp)
 	if err != nil {
-		if t, err = time.Parse(time.RFC3339, timestamp); err != nil {
+		if t, err = time.Parse(time.RFC3339, strings.Replace(timestamp, " ", "T", 1)); err != nil { // Python writes a space.
 			return fmt.Errorf("timestamp %q is not a date and time", timestamp)
 		}
 	}

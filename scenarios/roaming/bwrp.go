@@ -141,6 +141,7 @@ func invalid(format string, args ...any) error {
 // Parse reads a file, and adds up the records that differ only in their numbers. It refuses unknown fields, because
 // they might change an amount or hold personal data.
 func Parse(data []byte) (*File, error) {
+	data = bytes.TrimPrefix(data, []byte("\ufeff")) // PowerShell and .NET write a byte order mark.
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(struct{}))); ok {
 		return nil, invalid("line %d: %v", 1+bytes.Count(data[:syntax.Offset], []byte("\n")), syntax)
 	}
