@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 // limiter limits the transaction rate of unregistered keys, such as device keys, so that one published certificate does
@@ -50,4 +51,18 @@ func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
 	}
 	l.used[key] = a
 	return allowed
+}
+
+// memberRelays reports whether key is a member's block key, and tx only relays proofs of the main channel. Relays are
+// not limited, because they carry revocations, and each changed status chunk takes one transaction.
+func memberRelays(head *state.State, tx *ledger.Parsed, key ledger.Hash) bool {
+	set, err := head.Members()
+	if err != nil || head.Channel().MainSet == nil {
+		return false
+	}
+	member, _ := set.ByBlockKey(key)
+	return member != nil && !slices.ContainsFunc(tx.Bodies, func(body []byte) bool {
+		op, _, _ := ledger.ParseBody(body)
+		return op != ledger.OpRelay
+	})
 }

@@ -136,6 +136,22 @@ func TestCutOffKeysAreLimited(t *testing.T) {
 	}
 }
 
+func TestRelaysOfAMemberAreNotLimited(t *testing.T) {
+	main, c := ledgertest.Found(5, 1), ledgertest.Unfounded(6)
+	f, governors := c.Founding(1, ledgertest.Quotas{Day: 1, Total: 1})
+	f.Channel, f.Main, f.MainSet = "b2b", main.Channel, new(ledger.Sum(ledger.Encode(main.Set)))
+	if err := c.Use(f, governors); err != nil {
+		t.Fatal(err)
+	}
+	n, _ := alone(t, c)
+	body := ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: &ledger.MemberSetLink{Document: ledger.Encode(main.Set)}})
+	for nonce := range uint64(12) {
+		if _, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce + 1}, [][]byte{body}, "ca-a/block")); err != nil {
+			t.Fatalf("relay %d: %v", nonce, err)
+		}
+	}
+}
+
 // TestAllowance: the same transaction is free however often it comes, another costs, and a clock that goes back and
 // forth gives nothing.
 func TestAllowance(t *testing.T) {

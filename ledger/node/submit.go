@@ -159,7 +159,7 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 	// If any signer is entitled, registered keys are not rate-limited.
 	answered := slices.ContainsFunc(tx.Tx.Signers, head.Entitled)
 	for _, id := range tx.Tx.Signers {
-		if answered && head.Registered(id) || n.keys.take(id, tx.ID, n.cfg.Now()) {
+		if answered && head.Registered(id) || memberRelays(head, tx, id) || n.keys.take(id, tx.ID, n.cfg.Now()) {
 			continue
 		}
 		free, err := n.firstRevocation(head, tx)
