@@ -3,10 +3,11 @@
 A sealed value is named by its sender and its commitment, and never changes. Other contracts check one with
 require_sealed from lib.star.
 
-Every command needs a submitting key to which its own admins gave the role "identity".
+Every command needs a submitting key to which its own admins gave the role "identity". Replacing an encryption key
+also needs the role "custodian", so that the thief of an everyday service key cannot divert an organisation's values.
 """
 
-load("lib.star", "HOUR", "require_submitter")
+load("lib.star", "HOUR", "MISSING_ROLE", "require_submitter")
 
 BAD_KEY = 1
 BAD_VALUE = 2
@@ -33,6 +34,7 @@ def rotate(public):
     id, old = sha256(public), state.get("current/" + organisation)
     require(not state.get(key_name(organisation, id)), BAD_KEY, "the key has been published before")
     if old:
+        require_submitter("custodian")
         state.put(key_name(organisation, old), dict(state.get(key_name(organisation, old)), replaced = now()))
     state.put(key_name(organisation, id), {"organisation": organisation, "id": id, "public": public, "published": now()})
     state.put("current/" + organisation, id)
@@ -86,7 +88,8 @@ def test_keys(t):
     for last in ["010d00", "0010d0"]:
         t.refused(BAD_KEY, "rotate", a, public = unhex("00" * 1149 + last + "00" * 64))
     t.call("rotate", a, public = unhex("000dd0" * 384 + "ff" * 64))
-    t.call("rotate", a, public = unhex("01" * 1216))
+    t.refused(MISSING_ROLE, "rotate", a, public = unhex("01" * 1216))
+    t.call("rotate", t.appoint(a, "a", "custodian"), public = unhex("01" * 1216))
     t.refused(BAD_KEY, "rotate", a, public = unhex("01" * 1216))
     t.equal(sorted(["replaced" in k for k in t.query("keys", organisation = "a")]), [False, True])
 
@@ -95,7 +98,7 @@ def test_values(t):
     part = {"commitment": sha256("x"), "context": "c", "recipients": [{"organisation": "b", "key": sha256(public)}], "parts": 2, "data": b"1"}
     t.refused(OLD_KEY, "store", a, part, index = 0)
     t.call("rotate", b, public = public)
-    t.call("rotate", b, public = unhex("02" * 1216))
+    t.call("rotate", t.appoint(b, "b", "custodian"), public = unhex("02" * 1216))
     t.refused(WRONG_PART, "store", a, part, index = 1)
     t.call("store", b, part, index = 0)  # b cannot take a's name for the value.
     t.call("store", a, part, index = 0)

@@ -7,8 +7,9 @@ the contract "consent", with its commands grant and withdraw_grant.
 load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "div_round", "escrow_points", "issue_points", "release_points",
      "require_role", "role", "shares", "signers_with")
 
-# issuer is the organisation that issues points, and cap is the most that it can ever issue.
-PARAMETERS = parameters(issuer = str, cap = int)
+# issuer is the organisation that issues points, and cap is the most that it can ever issue. deputy is an organisation
+# that resolves the disputes which a regulator leaves open.
+PARAMETERS = parameters(issuer = str, cap = int, deputy = optional(str))
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -26,7 +27,7 @@ WRONG_TIME = 13
 WITHDRAWN = 14
 
 REVIEW = 7 * DAY  # from the first release, for the buyer to confirm or dispute
-ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it
+ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it before the deputy may
 
 def check_id(id):
     valid = len(id) <= 40 and id.replace("-", "").replace("_", "").isalnum()
@@ -191,19 +192,24 @@ def dispute(purchase):
 command(dispute, purchase = str)
 
 def resolve(purchase, refund):
-    """Ends a dispute by returning so many points to the buyer, and paying out the rest. The grade's regulator signs."""
+    """Ends a dispute by returning so many points to the buyer, and paying out the rest.
+
+    The grade's regulator signs, or after 30 days an arbiter of the deputy.
+    """
     record = purchase_in(purchase, "disputed")
-    require_role("regulator", by = find("dataset", record["dataset"])["regulator"], kind = "regulator")
+    dataset, deputy = find("dataset", record["dataset"]), PARAMETERS.deputy
+    if deputy in [None, record["buyer"], dataset["owner"]] or now() < record["deadline"] or not signers_with("arbiter", by = deputy):
+        require_role("regulator", by = dataset["regulator"], kind = "regulator")
     require(0 <= refund and refund <= record["price"], BAD_ARGUMENT, "the refund must be between 0 and the price")
     return pay_out(record, refund)
 
 command(resolve, purchase = str, refund = int)
 
 def collect(purchase):
-    """Pays out a purchase whose deadline has passed. The buyer gets half back if a dispute is unresolved. Anyone may call it."""
-    record = purchase_in(purchase, "provided", "disputed")
+    """Pays out a purchase that the buyer has not disputed in time. Anyone may call it."""
+    record = purchase_in(purchase, "provided")
     require(now() >= record["deadline"], WRONG_TIME, "the purchase can be collected from the time %d" % record["deadline"])
-    return pay_out(record, record["price"] // 2 if record["state"] == "disputed" else 0)
+    return pay_out(record, 0)
 
 command(collect, purchase = str)
 
@@ -375,7 +381,7 @@ paged_query(records, kind = str)
 
 def holder(t):
     """Has "one" publish the dataset "air" and the personal dataset "trips". It returns the administrator and the gateway."""
-    t.deploy(issuer = "agency", cap = 1000)
+    t.deploy(deputy = "court", issuer = "agency", cap = 1000)
     regulator = t.service_key(t.organisation("agency", "regulator"), "regulator")
     t.call("grade", regulator, id = "open", price = 400, personal = False)
     t.call("grade", regulator, id = "private", price = 0, personal = True)
@@ -425,6 +431,7 @@ def test_a_purchase_is_refunded_only_until_it_is_provided(t):
 def test_no_silent_party_keeps_the_price_in_escrow(t):
     _, gateway = holder(t)
     buyer, regulator = t.service_key("two", "buyer"), t.service_key("agency", "regulator")
+    deputy = t.service_key("court", "arbiter")
     for id, disputed, wait, paid in [("1", False, REVIEW, 400), ("2", True, ARBITRATION, 200), ("3", True, 0, 0)]:
         t.call("buy", buyer, id = id, dataset = "air")
         t.refused(WRONG_STATE, "confirm", buyer, purchase = id)
@@ -432,11 +439,16 @@ def test_no_silent_party_keeps_the_price_in_escrow(t):
         if disputed:
             t.refused(MISSING_ROLE, "dispute", gateway, purchase = id)
             t.call("dispute", buyer, purchase = id)
-        t.refused(WRONG_TIME, "collect", gateway, purchase = id)
+            t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+        t.refused(WRONG_STATE if disputed else WRONG_TIME, "collect", gateway, purchase = id)
         t.advance(wait)
         t.refused(WRONG_STATE if disputed else WRONG_TIME, "dispute", buyer, purchase = id)
         t.refused(MISSING_ROLE if disputed else WRONG_STATE, "resolve", buyer, purchase = id, refund = 400)
-        t.equal(t.call("collect", gateway, purchase = id) if wait else t.call("resolve", regulator, purchase = id, refund = 400), [paid])
+        if disputed:
+            t.refused(WRONG_STATE, "collect", buyer, purchase = id)
+            t.equal(t.call("resolve", deputy if wait else regulator, purchase = id, refund = 400 - paid), [paid])
+        else:
+            t.equal(t.call("collect", gateway, purchase = id), [paid])
     t.refused(WRONG_STATE, "provide", gateway, release("air", "purchase"), reference = "3")
     t.equal([t.query("points", organisation = name) for name in ("one", "two")], [600, 400])
 

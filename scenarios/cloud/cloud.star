@@ -6,6 +6,10 @@ seconds. A day is named by the time at which it starts, in UTC. The peak hours a
 
 load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "contains", "day_of", "require_role", "require_sealed", "role", "signers_with")
 
+# deputy is an organisation that decides the disputes which an arbiter has left open for ARBITRATION.
+PARAMETERS = parameters(deputy = optional(str))
+ARBITRATION = 30 * DAY
+
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
 UNKNOWN = 3
@@ -138,8 +142,9 @@ def reject(order):
 command(reject, order = str)
 
 def own_side(record):
-    """Returns "portal" or "seller", whichever has signed."""
-    sides = [side for side in ["portal", "seller"] if signers_with(side, by = record[side])]
+    """Returns "portal" or "seller", whichever has signed. The submitter's own side comes first, because the other can appoint its keys."""
+    order = ["seller", "portal"] if signers()[0].organisation == record["seller"] else ["portal", "seller"]
+    sides = [side for side in order if signers_with(side, by = record[side])]
     return require(sides, MISSING_ROLE, "neither the order's portal nor its seller has signed")[0]
 
 def end(order):
@@ -232,6 +237,7 @@ def meter(order, day, peak, off_peak):
         if all([abs(seller - portal) * 10000 <= TOLERANCE * seller for seller, portal in counts]):
             usage["billed"] = [min(pair) for pair in counts]
         else:
+            usage["disputed"] = now()
             emit("disputed", order = order, day = day)
     state.put(key, usage)
 
@@ -241,11 +247,15 @@ def resolve(order, day, peak, off_peak):
     """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign.
 
     For a disputed day, a key to which the order's arbiter has given the role "arbiter" can sign in their place.
+    After 30 days, so can one of the deputy.
     """
     record = find("order", order)
     key = usage_key(record, day)
     usage = day_usage(key)
-    if not ("seller" in usage and "portal" in usage and signers_with("arbiter", by = record["arbiter"])):
+    arbiters = [record["arbiter"]] if "disputed" in usage else []
+    if arbiters and usage["disputed"] + ARBITRATION <= now() and PARAMETERS.deputy not in [None, record["seller"], record["portal"]]:
+        arbiters.append(PARAMETERS.deputy)
+    if not any([signers_with("arbiter", by = name) for name in arbiters]):
         signed_by_both(order)
     check_amounts([peak, off_peak])
     require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
@@ -373,6 +383,26 @@ def test_the_usage(t):
     t.refused(ALREADY_BILLED, "resolve", portal, seller, dict(agreed, day = start))
     t.call("resolve", portal, seller, agreed)
     t.equal([t.query("usage", period)[field] for field in ("peak_bytes", "disputed")], [100000000, []])
+
+def test_the_deputy_resolves_what_the_arbiter_leaves(t):
+    t.deploy(deputy = "appeal")
+    seller, _, seller_meter, portal_meter = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    report, deputy = {"order": "1", "day": t.now(), "peak": 100, "off_peak": 0}, t.service_key("appeal", "arbiter")
+    t.advance(DAY)
+    t.call("meter", seller_meter, report)
+    t.call("meter", portal_meter, report, peak = 0)
+    t.advance(ARBITRATION - 1)
+    t.refused(MISSING_ROLE, "resolve", deputy, report)
+    t.advance(1)
+    t.call("resolve", deputy, report)
+
+def test_the_portal_cannot_keep_the_seller_from_replacing_its_meter(t):
+    seller, _, seller_meter, _ = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    spare = t.device("a", "meter")
+    t.call("replace_meter", t.appoint(seller, "b", "portal"), order = "1", meter = spare.key)
+    t.equal(t.get("order/1")["meters"]["seller"], spare.id)
 
 def test_a_rival_cannot_claim_a_product_or_an_order(t):
     _, portal, _, portal_meter = ordered(t)

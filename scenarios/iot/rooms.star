@@ -51,7 +51,11 @@ def find_lease(lease):
 
 def sides(record):
     """Returns whether the tower company and whether the tenant have signed. It refuses if neither has."""
-    tower, tenant = signers_with("administrator", PARAMETERS.tower), signers_with("tenant", record["operator"])
+
+    # A side cannot sign by appointing the other's key, which would waive the notice against the signer's will.
+    rivals = record["operator"] != PARAMETERS.tower
+    tower = [s for s in signers_with("administrator", PARAMETERS.tower) if not rivals or s.organisation != record["operator"]]
+    tenant = [s for s in signers_with("tenant", record["operator"]) if not rivals or s.organisation != PARAMETERS.tower]
     require(tower or tenant, MISSING_ROLE, "the administrator or the tenant must sign")
     return bool(tower), bool(tenant)
 
@@ -282,3 +286,8 @@ def test_only_the_administrator_and_the_lock_sign(t):
     t.call("lock", admin, room = "r", lock = t.device("towers").key)
     t.refused(MISSING_ROLE, "pass", admin, lock, door, direction = "in")
     t.call("pass", admin, door, direction = "out")
+
+def test_a_side_cannot_waive_the_notice_of_the_other(t):
+    let(t)
+    tenant = t.appoint(t.service_key("op-one", "tenant"), "towers", "administrator")
+    t.equal(t.call("end", tenant, lease = "L-1"), t.now() + HOUR)

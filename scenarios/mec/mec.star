@@ -107,9 +107,23 @@ def enrol(person, cores):
     state.put("device/" + devices[0], {"id": devices[0], "person": person, "cores": cores, "since": now()})
     return devices[0]
 
-def use(device, cores, start, end):
-    """Pays a point for each whole core-minute that a device has worked, and returns the points."""
+def assign(device, cores, end):
+    """Promises to pay for a device's cores from now until end. It ends the earlier promise now, so 0 cores stop the work."""
     require_administrator()
+    record("device", device)
+    kept = [dict(a, end = min(a["end"], now())) for a in state.get("assigned/" + device, []) if now() < a["end"] + 7 * DAY]
+    if cores:
+        require(cores > 0 and now() < end and len(kept) < MAX_OPEN, INVALID, "the assignment is empty, or the device has had too many this week")
+        kept.append({"cores": cores, "start": now(), "end": end})
+    state.put("assigned/" + device, kept or None)
+
+def use(device, cores, start, end):
+    """Pays a point for each whole core-minute that a device has worked, and returns the points.
+
+    The device signs. The administrator must sign too, unless it had assigned the work.
+    """
+    if not any([cores <= a["cores"] and inside([start, end], [a["start"], a["end"]]) for a in state.get("assigned/" + device, [])]):
+        require_administrator()
     d = record("device", device)
     require(device in signing_devices(), NOT_SIGNED, "the device has not signed")
     require(0 < cores and cores <= d["cores"], TOO_MANY_CORES, "the device is not enrolled with so many cores")
@@ -222,6 +236,15 @@ def sense(bay, status):
     occupant = b["occupant"] or (current[0] if current else STRANGER)
     state.put("bay/" + bay, dict(b, sensed = now(), occupant = occupant if status == "Present" else None))
 
+def identify(booking):
+    """Records that the car which has been in the bay since before a booking is the holder's. The administrator signs."""
+    require_administrator()
+    k = open_booking(booking)
+    b = record("bay", k["bay"])
+    require(contains(k["window"], now()) and b["occupant"] == STRANGER, WRONG_TIME, "the booking is not running, or no unknown car is in the bay")
+    slots = [dict(slot, at_start = k["window"][0]) if slot["window"] == k["window"] else slot for slot in b["open"]]
+    state.put("bay/" + k["bay"], dict(b, occupant = k["window"][0], open = slots))
+
 def settle(k, b, outcome, charge):
     """Pays out a booking's escrow, and frees its place in the record of its bay b."""
     owner, manager = shares(charge, [MANAGER_SHARE])
@@ -284,6 +307,7 @@ command(admit, kind = str, id = str, operator = str, owner = str, sensor = bytes
 command(issue, account = str, points = int)
 command(redeem, person = str, merchant = str, points = int)
 command(enrol, person = str, cores = int)
+command(assign, device = str, cores = int, end = int)
 command(use, device = str, cores = int, start = int, end = int)
 command(offer, bay = str, start = int, end = int, price = int, deposit = int)
 command(withdraw, bay = str, start = int)
@@ -291,6 +315,7 @@ command(book, person = str, bay = str, start = int, end = int)
 command(transfer, booking = str, to = str)
 command(cancel, booking = str)
 command(sense, bay = str, status = str)
+command(identify, booking = str)
 command(close, booking = str)
 query(record, kind = str, id = str)
 paged_query(records, kind = str)
@@ -393,6 +418,34 @@ def test_a_full_bay_can_be_closed(t):
         t.call("sense", sensor, bay = "1", status = status)
         t.advance(3 * DAY)
     t.equal(t.call("close", admin, booking = ids[-1]), "refund")
+
+def test_a_holder_who_parks_early_pays(t):
+    admin, sensor, owner, ann, _ = prepare(t)
+    id = t.call("book", ann, hours(t, ann, 1, 2))
+    t.call("sense", sensor, bay = "1", status = "Present")
+    t.refused(WRONG_TIME, "identify", admin, booking = id)
+    t.advance(HOUR + 1)
+    t.call("sense", sensor, bay = "1", status = "Present")
+    t.refused(MISSING_ROLE, "identify", owner, booking = id)
+    t.call("identify", admin, booking = id)
+    t.call("sense", sensor, bay = "1", status = "Unoccupied")
+    t.advance(2 * HOUR)
+    t.equal(t.call("close", admin, booking = id), "stay")
+
+def test_assigned_work_is_paid_without_the_administrator(t):
+    admin, _, _, ann, _ = prepare(t)
+    phone = t.device("op")
+    work = {"device": t.call("enrol", ann, phone, person = ann.key.hex(), cores = 4), "cores": 2, "end": t.now() + HOUR}
+    t.refused(MISSING_ROLE, "assign", phone, work)
+    t.call("assign", admin, work)
+    work["start"] = t.now()
+    stopped = t.advance(30 * MINUTE)
+    t.call("assign", admin, device = work["device"], cores = 0, end = 0)
+    t.advance(DAY)
+    t.refused(MISSING_ROLE, "use", phone, work)
+    t.refused(MISSING_ROLE, "use", phone, work, end = stopped, cores = 3)
+    t.equal(t.call("use", phone, work, end = stopped), 60)
+    t.refused(OVERLAP, "use", phone, work, end = stopped)
 
 def test_computing(t):
     admin, _, _, ann, _ = prepare(t)

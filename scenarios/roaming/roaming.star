@@ -6,6 +6,10 @@ argument `sealed` is a commitment. Its context is roaming/FIRST/SECOND/KIND/MONT
 
 load("lib.star", "DAY", "MISSING_ROLE", "month_interval", "require_role", "require_sealed", "signers_with")
 
+# deputy is an organisation that decides the disputes which an arbiter has left open for ARBITRATION.
+PARAMETERS = parameters(deputy = optional(str))
+ARBITRATION = 30 * DAY
+
 UNKNOWN = 1
 INVALID = 2
 ALREADY_SIGNED = 3
@@ -181,9 +185,9 @@ def settle(party, partner, month, offer):
     m = month_in(["open", "disputed"], party, partner, month)
     d = in_force(party, partner, "tariff", month_interval(month)[0])
     require(d and d["sealed"] == offer["tariff"], NOT_IN_FORCE, "that is not the tariff in force")
-    theirs = m["reports"].get(partner)
-    require([m["reports"].get(party), theirs] == [offer["ours"], offer.get("theirs", theirs)], WRONG_VALUE, "those are not the month's reports")
-    require("theirs" in offer or m["reported"][party] + ANSWER_TIME <= now(), TOO_EARLY, "the partner has 30 days to report")
+    theirs = offer.get("theirs")
+    require(offer["ours"] == m["reports"].get(party) and theirs in [None, m["reports"].get(partner)], WRONG_VALUE, "those are not the month's reports")
+    require(theirs or m["reported"][party] + ANSWER_TIME <= now(), TOO_EARLY, "the partner has 30 days to report")
     require(offer["creditor"] in [party, partner], INVALID, "the creditor must be one of the two")
     delivered(offer["result"], party, party, partner, "result", month)
     advance(dict(m, settler = party, version = d["version"], offer = offer, creditor = offer["creditor"]), party, partner, "settled")
@@ -199,15 +203,21 @@ def dispute(party, partner, month, sealed):
     """Rejects a settlement, which allows new reports and a new settlement. The creditor can also reject a remittance."""
     m = month_in(["settled", "remitted"], party, partner, month)
     require(m["state"] == "settled" or m["creditor"] == party, NOT_CREDITOR, "only the creditor can reject a remittance")
-    m["dispute"] = {"party": party, "sealed": delivered(sealed, party, party, partner, "dispute", month), "of": m["state"]}
+
+    # A new offer or remittance does not restart the arbiter's time.
+    since = m["dispute"]["since"] if m.get("dispute", {}).get("of") == m["state"] else now()
+    m["dispute"] = {"party": party, "sealed": delivered(sealed, party, party, partner, "dispute", month), "of": m["state"], "since": since}
     advance(m, party, partner, "disputed" if m["state"] == "settled" else "accepted")
 
 def decide(party, partner, month, sealed, creditor, paid = False):
-    """Ends a dispute with a sealed decision. A key signs to which the tariff's arbiter has given the role "arbiter"."""
+    """Ends a dispute with a sealed decision. An "arbiter" of the tariff's arbiter signs, or after 30 days one of the deputy."""
     m = settlement(party, partner, month)
     disputed = ["disputed", "settled"] if m.get("dispute", {}).get("of") == "settled" else ["accepted", "remitted"]
     require("dispute" in m and m["state"] in disputed, WRONG_STATE, "the month is not in dispute")
     arbiter = document(party, partner, m["version"])["arbiter"]
+    deputy = PARAMETERS.deputy
+    if m["dispute"]["since"] + ARBITRATION <= now() and deputy not in [None, party, partner] and signers()[0].organisation == deputy:
+        arbiter = deputy
     require_role("arbiter", by = arbiter)
     require(creditor in [party, partner], INVALID, "the creditor must be one of the two")
     m.pop("dispute")
@@ -253,3 +263,27 @@ def test_two_signatories_of_each_side_agree(t):
     t.equal(t.query("in_force", a, kind = "ir21"), None)
     t.set_time("2030-02-01T00:00:00Z")
     t.equal(t.query("in_force", a, kind = "ir21")["version"], 1)
+
+def test_a_dispute_outlives_its_arbiter(t):
+    t.deploy(deputy = "appeal")
+    a, b = {"party": t.organisation("a", "operator"), "partner": "b"}, {"party": t.organisation("b", "operator"), "partner": "a"}
+    keys, deputy, x = [t.service_key(name, "signatory") for name in ["a", "a", "b", "b"]], t.service_key("appeal", "arbiter"), {}
+    for sender, kind in [("a", "tariff"), ("a", "report"), ("a", "result"), ("b", "dispute"), ("appeal", "decision")]:
+        x[kind] = sha256(kind)
+        value = {"context": "roaming/a/b/%s/2030-02" % kind, "recipients": [{"organisation": "a"}, {"organisation": "b"}], "delivered": 1}
+        t.put("value/%s/%s" % (sender, x[kind].hex()), value, contract = "sealed-values")
+    t.call("propose", keys[0], a, kind = "tariff", month = "2030-02", sealed = x["tariff"], arbiter = t.organisation("court"))
+    for key, side in zip(keys, [a, a, b, b]):
+        t.call("sign", key, side, version = 1, sealed = x["tariff"], arbiter = "court")
+    a["month"], b["month"] = "2030-02", "2030-02"
+    t.set_time("2030-03-01T00:00:00Z")
+    t.call("report", keys[0], a, sealed = x["report"])
+    offer = {"tariff": x["tariff"], "ours": x["report"], "theirs": None, "result": x["result"], "creditor": "a"}
+    t.refused(TOO_EARLY, "settle", keys[0], a, offer = offer)
+    t.advance(ANSWER_TIME)
+    for _ in range(2):
+        t.call("settle", keys[0], a, offer = offer)
+        t.call("dispute", keys[2], b, sealed = x["dispute"])
+        t.refused(MISSING_ROLE, "decide", deputy, a, sealed = x["decision"], creditor = "b")
+        t.advance(ARBITRATION // 2)
+    t.call("decide", deputy, a, sealed = x["decision"], creditor = "b")

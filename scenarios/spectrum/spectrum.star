@@ -174,7 +174,10 @@ def end(lease):
     """
     record = settle(find("lease", lease))
     regulator = signers_with("regulator", by = find("licence", record["licence"])["regulator"], kind = "regulator")
-    tenant = signers_with("trader", by = record["tenant"]) or record["user"] in [s.key for s in signers()]
+
+    # The tenant cannot escape the notice by appointing the owner's key.
+    traders = [s for s in signers_with("trader", by = record["tenant"]) if s.organisation != record["owner"]]
+    tenant = traders or record["user"] in [s.key for s in signers()]
     owner = signers_with("trader", by = record["owner"])
     require(regulator or tenant or owner, MISSING_ROLE, "only a side of the lease or the regulator can end it")
     window = cut(record["window"], now() if regulator or tenant else now() + record["notice"])
@@ -376,3 +379,8 @@ def test_full_lists_fit_in_a_call(t):
     t.call("end", t.service_key("a", "trader"), lease = "1")
     t.put("current/licences/37", [["%032d" % i, [3700, 3800], [0, 1 << 26], [1 << 26, 1 << 27], hours(0, 9)] for i in range(MAX_CURRENT - 1)])
     t.call("licence", regulator, dict(terms, mhz = [3700, 3800]), id = "M")
+
+def test_a_tenant_cannot_escape_the_notice(t):
+    _, a, b, _ = market(t)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(0, 10))
+    t.equal(t.call("end", t.appoint(a, "b", "trader"), lease = "1"), 1200)

@@ -72,7 +72,9 @@ func newEncryptionKey() *cobra.Command {
 		Use:   "rotate --signer KEY --keys DIR",
 		Short: "Generate and publish your organisation's first or next encryption key",
 		Long: `Generate an encryption key, store it in the directory, and publish it. Keep the older keys in the directory, because
-they open the older values. Back the directory up after each rotation.`,
+they open the older values. Back the directory up after each rotation.
+
+To replace a key, the signer needs the role custodian in the contract sealed-values. See quorate contract appoint.`,
 		Example: "  quorate encryption-key rotate --signer service.key --keys encryption-keys",
 		Args:    cobra.NoArgs,
 	}, func(s *session, c *sealedvalue.Client, _ []string) error {
