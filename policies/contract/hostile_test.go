@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	goruntime "runtime"
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger/contract"
@@ -61,6 +62,35 @@ var hostile = map[string]string{
 	"decode":          "state.put('k', [{}] * 3000)\nwhile True: state.get('k')",
 	"encode":          "d = {str(i): i for i in range(100)}\nwhile True: state.put('k', d)",
 	"signers":         "while True: signers()[0].key",
+}
+
+func TestHostileTestsAreLimited(t *testing.T) {
+	results, err := RunTests("c.star", []byte(`
+def f(n):
+    state.put(str(n), "x" * 8000)
+command(f, n = int)
+def test_prints(t):
+    s = "x" * 100000
+    for _ in range(100):
+        print(s)
+def test_writes(t):
+    for n in range(20000):
+        t.call("f", n = n)
+def test_keys(t):
+    for n in range(200000):
+        t.bare_key("a", "r")
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := len(fmt.Sprint(results[0].Output)); n > 2*maxTestOutput {
+		t.Errorf("a test keeps %d bytes of output", n)
+	}
+	for _, r := range results[1:] {
+		if !strings.Contains(r.Failure, "work limit") {
+			t.Errorf("%s: got the failure %q, want the work limit", r.Name, r.Failure)
+		}
+	}
 }
 
 func TestHostileCommandsAreStopped(t *testing.T) {

@@ -48,8 +48,9 @@ func RunTests(filename string, source []byte) ([]TestResult, error) {
 	}
 	slices.SortFunc(tests, func(a, b *starlark.Function) int { return cmp.Compare(a.Position().Line, b.Position().Line) })
 	var results []TestResult
+	room := maxTestOutput
 	for _, fn := range tests {
-		results = append(results, runTest(filename, *deployed, fn))
+		results = append(results, runTest(filename, *deployed, fn, &room))
 	}
 	return results, nil
 }
@@ -73,6 +74,12 @@ func describe(filename string, err error) string {
 // testedName is the name under which a test deploys its contract.
 const testedName = "contract"
 
+// Voters run the tests that a proposer wrote, so whatever a test keeps in memory must be limited.
+const (
+	maxTestOutput = 1 << 20 // bytes that all tests of a contract may print; the rest is dropped
+	testerWork    = 500     // for each use of t, in addition to the work of a call
+)
+
 // A tester is the argument t of a test function.
 type tester struct {
 	ledger    *contracttest.Ledger
@@ -84,12 +91,15 @@ type tester struct {
 	result    TestResult
 }
 
-func runTest(filename string, p program, fn *starlark.Function) TestResult {
+func runTest(filename string, p program, fn *starlark.Function, room *int) TestResult {
 	t := &tester{ledger: contracttest.New(), program: &p, business: "test", devices: map[contracttest.Key]*contract.Device{}}
 	t.result.Name = fn.Name()
 	t.submitter = t.ledger.NewServiceKey("submitter")
 	p.print = func(line int, text string) {
-		t.result.Output = append(t.result.Output, fmt.Sprintf("%s:%d: %s", filename, line, text))
+		if *room > 0 {
+			text = fmt.Sprintf("%s:%d: %s", filename, line, clip(text, *room))
+			t.result.Output, *room = append(t.result.Output, text), *room-len(text)
+		}
 	}
 	m := newMachine(contract.MaxQueryWork, maxQueryMemory)
 	m.print = p.print
@@ -102,13 +112,20 @@ func runTest(filename string, p program, fn *starlark.Function) TestResult {
 }
 
 func (t *tester) module() *object {
-	return newModule("t", map[string]builtinFunc{
+	functions := map[string]builtinFunc{
 		"deploy": t.deploy, "call": t.call, "refused": t.refused, "fails": t.fails, "query": t.query,
 		"get": t.get, "put": t.put, "events": t.events, "business": t.setBusiness,
 		"now": t.now, "set_time": t.setTime, "advance": t.advance, "equal": assertEqual, "true": assertTrue,
 		"organisation": t.organisation, "own": t.own, "service_key": t.serviceKey, "bare_key": t.bareKey,
 		"device": t.device, "update_device": t.updateDevice, "appoint": t.appoint, "dismiss": t.dismiss, "revoke": t.revoke,
-	})
+	}
+	for name, f := range functions {
+		functions[name] = func(m *machine, a arguments) starlark.Value {
+			m.charge(testerWork)
+			return f(m, a)
+		}
+	}
+	return newModule("t", functions)
 }
 
 // record merges dicts and named arguments into a record.
@@ -161,6 +178,7 @@ func (t *tester) submit(m *machine, a arguments) (command string, result any, er
 	c.Arguments = m.record(dicts, a.named)
 	out, err := t.ledger.Call(c)
 	t.result.Work = max(t.result.Work, out.Work)
+	m.charge(int(out.Work))
 	return c.Command, out.Result, err
 }
 

@@ -134,3 +134,9 @@ func TestOperationKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestSafeShowsInvisibleCharacters(t *testing.T) {
+	if got, want := safe("a\u202e\x1b\n\tb\n"), "a\\u202e\\u001b\n\tb\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

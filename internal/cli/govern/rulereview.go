@@ -104,11 +104,9 @@ func (s *session) tryRule(r *wire.Rule) (*trial, error) {
 	return t, t.run(s.cmd.Context())
 }
 
-// safe replaces the control characters in untrusted text, except for newlines.
+// safe escapes the invisible characters in untrusted text, including those that reverse the direction of writing.
 func safe(text string) string {
-	lines := strings.Split(text, "\n")
-	for i := range lines {
-		lines[i] = cli.Printable(lines[i])
-	}
-	return strings.Join(lines, "\n")
+	var out strings.Builder
+	cli.PrintSource(&out, "", text)
+	return out.String()
 }
