@@ -161,7 +161,7 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	if n == nil {
 		return nil, reason.New(reason.Starting, "")
 	}
-	switch key, err := ledger.ReadReader(ledger.RecordsOf(ctx, n), token.Key, now); {
+	switch key, err := ReadReader(ledger.RecordsOf(ctx, n), token.Key, now); {
 	case err != nil:
 		return nil, reason.New(reason.Stopping, "")
 	case key == nil:
@@ -169,6 +169,31 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	default:
 		return key.SPKI, nil
 	}
+}
+
+// ReadReader is like ledger.ReadReader, but an organisation with the role member reads only while it is in the member set.
+// The vote that removes a member therefore also removes its readers.
+func ReadReader(get ledger.GetRecord, id ledger.Hash, now ledger.Millis) (*ledger.ReaderKey, error) {
+	key, err := ledger.ReadReader(get, id, now)
+	if key == nil {
+		return nil, err
+	}
+	var owner ledger.OrgRecord
+	if _, err := get.Into(ledger.RecordOrg, key.Owner[:], &owner); err != nil {
+		return nil, err
+	}
+	if owner.Roles&ledger.RoleMember == 0 {
+		return key, nil
+	}
+	var channel ledger.ChannelRecord
+	var set ledger.MemberSet
+	if _, err := get.Into(ledger.RecordChannel, nil, &channel); err != nil {
+		return nil, err
+	}
+	if err := ledger.Decode(channel.MemberSet, &set); err != nil || !slices.Contains(set.Names(), owner.Name) {
+		return nil, err
+	}
+	return key, nil
 }
 
 // signIn starts a browser's session, and sends the browser to the console.

@@ -176,6 +176,28 @@ func TestRemovedReaderLosesItsStream(t *testing.T) {
 	}
 }
 
+func TestFormerMemberDoesNotRead(t *testing.T) {
+	p := startPrivate(t)
+	records, admin := ledger.RecordsOf(t.Context(), p.Client), p.Signer(t, "op-one", "admin-1.key").KeyID()
+	if must(server.ReadReader(records, admin, 0)) == nil {
+		t.Error("a member's admin does not read")
+	}
+	removed := func(kind ledger.RecordKind, key []byte) ([]byte, error) {
+		if kind != ledger.RecordChannel {
+			return records(kind, key)
+		}
+		var channel ledger.ChannelRecord
+		must(records.Into(kind, key, &channel))
+		set := must(ledger.ParseMemberSet(channel.MemberSet))
+		set.Members[0].Name = "op-three"
+		channel.MemberSet = ledger.Encode(set)
+		return ledger.Encode(channel), nil
+	}
+	if must(server.ReadReader(removed, admin, 0)) != nil {
+		t.Error("a former member's admin reads")
+	}
+}
+
 func FuzzParseReaderToken(f *testing.F) {
 	f.Add(base64.RawURLEncoding.EncodeToString(ledger.Encode(ledger.ReaderToken{Channel: "b2b", Signature: []byte{1}})))
 	f.Fuzz(func(t *testing.T, text string) {

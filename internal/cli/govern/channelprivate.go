@@ -127,7 +127,7 @@ service-key revoke. To rotate a key, add the new one first.`,
 			if err := cmp.Or(err, bad); err != nil {
 				return nil, err
 			}
-			key, err := ledger.ReadReader(get, id, ledger.MillisOf(time.Now()))
+			key, err := server.ReadReader(get, id, ledger.MillisOf(time.Now()))
 			if err != nil {
 				return nil, err
 			}
