@@ -107,7 +107,7 @@ func (f TLSFiles) read() (*tls.Certificate, error) {
 	if public, ok := pair.Leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(key.Public()) {
 		return nil, fmt.Errorf("%s is not the key of %s", keystore.Redact(f.Key), f.Certificate)
 	}
-	pair.PrivateKey = key
+	pair.PrivateKey, pair.SupportedSignatureAlgorithms = key, keystore.TLSSchemes(key)
 	return pair, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/tls"
 	"encoding/asn1"
 	"errors"
 	"fmt"
@@ -107,4 +108,14 @@ func usualHash(public crypto.PublicKey) crypto.Hash {
 		return map[int]crypto.Hash{256: crypto.SHA256, 384: crypto.SHA384, 521: crypto.SHA512}[k.Params().BitSize]
 	}
 	return crypto.SHA256
+}
+
+// TLSSchemes returns the value of tls.Certificate.SupportedSignatureAlgorithms for a key, or nil if it has no limits. In
+// TLS 1.2 the client's preferred hash would otherwise win, but an agent has only one hash for each curve.
+func TLSSchemes(key crypto.Signer) []tls.SignatureScheme {
+	if k, ok := key.(*externalKey); !ok || scheme(k.name) != agentScheme {
+		return nil
+	}
+	return map[crypto.Hash][]tls.SignatureScheme{crypto.SHA256: {tls.ECDSAWithP256AndSHA256}, crypto.SHA384: {tls.ECDSAWithP384AndSHA384},
+		crypto.SHA512: {tls.ECDSAWithP521AndSHA512}}[usualHash(key.Public())]
 }

@@ -6,12 +6,14 @@ import (
 	"bufio"
 	"crypto"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -99,6 +101,9 @@ func TestSSHAgent(t *testing.T) {
 		key, err := keystore.Open(file)
 		check(t, err)
 		signsEverything(t, key)
+		if got := keystore.TLSSchemes(key); slices.Equal(got, []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}) != (algorithm == "ecdsa") {
+			t.Errorf("an %s key has the TLS signature schemes %v", algorithm, got)
+		}
 
 		stop()
 		if _, err := crypto.SignMessage(key, rand.Reader, nil, hash); !errors.Is(err, keystore.ErrUnavailable) {

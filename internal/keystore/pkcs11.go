@@ -53,7 +53,10 @@ func (t *token) connect(name string) error {
 	if pin == "" && u.Has("pin-source") {
 		return errors.New("the file in pin-source is empty or cannot be read")
 	}
-	t.connection, err = pkcs11.New(context.Background(), apiv1.Options{URI: name})
+	if u.Get("serial") != "" {
+		u.Values.Del("token") // GnuTLS and p11-kit print both, but the library accepts only one.
+	}
+	t.connection, err = pkcs11.New(context.Background(), apiv1.Options{URI: u.String()})
 	switch code, _ := errors.AsType[cryptoki.Error](err); {
 	case err == nil:
 		t.signers = map[string]crypto.Signer{}

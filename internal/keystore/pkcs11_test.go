@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -40,6 +41,15 @@ func TestSoftHSM(t *testing.T) {
 		}
 		signsEverything(t, key)
 	}
+	t.Run("a URI as GnuTLS prints it", func(t *testing.T) {
+		slots, err := exec.Command(tool, "--show-slots").Output()
+		check(t, err)
+		serial := regexp.MustCompile(`Serial number: +(\w+)\s+Initialized: +yes\s+User PIN init.: +yes\s+Label: +q `).FindSubmatch(slots)[1]
+		key, err := keystore.Open("pkcs11:model=SoftHSM%20v2;serial=" + string(serial) + ";token=q;id=%01;object=key0;type=private" +
+			"?module-path=" + module + "&pin-source=" + pin)
+		check(t, err)
+		signsEverything(t, key)
+	})
 	t.Run("a refused PIN is tried once", func(t *testing.T) {
 		for _, want := range []string{"CKR_PIN_INCORRECT", "not tried again"} {
 			_, err := keystore.Open(strings.Replace(token, "token=q", "token=other", 1) + "id=01?pin-value=guess")
