@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/reason"
@@ -92,7 +93,7 @@ func (s Series) current(issued *Issued, outcome error) bool {
 	case s.Now.Sub(requested) > RepeatWindow:
 		return false
 	case refused:
-		return code != reason.RequestAbandoned && code != reason.IssuanceLimitReached && code != reason.CredentialSpent
+		return !slices.Contains([]reason.Code{reason.RequestAbandoned, reason.ServiceFailed, reason.IssuanceLimitReached, reason.CredentialSpent}, code)
 	}
 	return !issued.Revoked && !s.Now.After(issued.Certificate.NotAfter)
 }

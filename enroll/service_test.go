@@ -44,6 +44,7 @@ type fixture struct {
 	down         atomic.Bool  // device lookups fail
 	lose         atomic.Int32 // one of the constants below
 	beforeSign   func()
+	keyGone      atomic.Bool // the CA's key fails
 }
 
 const (
@@ -59,6 +60,9 @@ type countingKey struct {
 func (k countingKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
 	if k.f.beforeSign != nil {
 		k.f.beforeSign()
+	}
+	if k.f.keyGone.Load() {
+		return nil, keystore.ErrUnavailable
 	}
 	k.f.signatures.Add(1)
 	return k.Signer.Sign(random, digest, opts)
@@ -385,6 +389,21 @@ func TestStalledRequestIsAbandoned(t *testing.T) {
 	if code, _ := reason.CodeOf(err); code != reason.RequestAbandoned || f.transactions.Load() != 0 {
 		t.Errorf("got %v after %d transactions", err, f.transactions.Load())
 	}
+}
+
+// An EST or SCEP client repeats the same request, which must succeed as soon as the CA's module has returned.
+func TestRepetitionAfterTheKeyReturns(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	req, series := f.request(f.authenticate(f.device("ACME-1"))), enroll.Series{Issuer: f.Service, Name: "est/a", Now: time.Now()}
+	f.keyGone.Store(true)
+	_, err := series.Issue(t.Context(), req)
+	if code, _ := reason.CodeOf(err); code != reason.ServiceFailed {
+		t.Fatalf("without the key: %v", err)
+	}
+	f.keyGone.Store(false)
+	_, err = series.Issue(t.Context(), req)
+	check(t, err)
 }
 
 // The ledger has the last word if a device changes after it has authenticated.
