@@ -20,7 +20,7 @@ func newBootstrapKeys() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keys --member NAME [--admins 1] [--dir DIR]",
 		Short: "Generate all keys of a member of a new consortium",
-		Long: `Generate a member's five node keys, its governance key and its admin keys in DIR/keys. The command also copies the
+		Long: `Generate a member's six node keys, its governance key and its admin keys in DIR/keys. The command also copies the
 public keys to DIR/public/NAME. Send that directory to the member that runs quorate bootstrap draft. Existing keys are
 never overwritten.
 
