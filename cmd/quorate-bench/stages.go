@@ -17,7 +17,7 @@ var stages = []struct {
 	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
 	{"second cosignature (ML-DSA)", []string{"node.(*Node).collectPostQuantum", "node.(*Node).gather", "node.(*Node).peerMLDSA"}},
 	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
-	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Cosign", "tlog.SignCheckpoint", "tlog.(*Policy).Verify"}},
+	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Checkpoint.Cosign", "tlog.Checkpoint.Sign", "tlog.(*Policy).Verify"}},
 	{"index", []string{"node.(*store).commit", "cockroachdb/pebble"}},
 	{"tiles", []string{"ledger/tilestore."}},
 	{"validate and update the state", []string{"ledger/state."}},
