@@ -30,7 +30,8 @@ paged_query(ranges, holder = str)
 
 def set_key(key):
     """Replaces the Ed25519 key with which the submitting operator signs statements about ported numbers."""
+    operator = require_submitter("identity")
     require(len(key) == 32, BAD_KEY, "an Ed25519 key has 32 bytes")
-    state.put("key/" + require_submitter("identity"), key)
+    state.put("key/" + operator, key)
 
 command(set_key, key = bytes)

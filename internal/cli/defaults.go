@@ -47,7 +47,7 @@ func applyDefaults(cmd *cobra.Command) error {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if variable := variableFor(f.Name); variable != "" && !f.Changed {
 			unset = append(unset, f)
-			needsContext = needsContext || os.Getenv(variable) == ""
+			needsContext = needsContext || os.Getenv(variable) == "" && f.Name != "reader" // A context has no reader.
 		}
 	})
 	var saved savedContext

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -154,7 +155,7 @@ func TestRegisterCARules(t *testing.T) {
 		"no certificate":      func(a *ledger.CA) { a.Certificate = nil },
 		"too large":           func(a *ledger.CA) { a.Certificate = make([]byte, ledger.MaxCertificate+1) },
 		"no signature":        func(a *ledger.CA) { a.Possession = nil },
-		"too long":            func(a *ledger.CA) { a.Possession = make([]byte, 1025) },
+		"too long":            func(a *ledger.CA) { a.Possession = make([]byte, profile.MaxSignature+1) },
 		"too many namespaces": func(a *ledger.CA) { a.Namespaces = make([]ledger.OrgID, ledger.MaxCANamespaces+1) },
 	} {
 		bad := a

@@ -389,7 +389,7 @@ func TestEndings(t *testing.T) {
 	x.wantState(leaf, ledger.ProposalExpired)
 
 	leaf, digest = x.propose(x.proposal(2, org), govB)
-	expect(t, x.one(withdraw(leaf), "acme-cells/admin-1"), reason.NotAMember)
+	expect(t, x.one(withdraw(leaf), "acme-cells/line"), reason.NotAMember)
 	expect(t, x.one(withdraw(leaf), govA), reason.NotTheProposer)
 	expect(t, x.one(withdraw(leaf), govB), reason.Accepted)
 	expect(t, x.one(withdraw(leaf), govB), reason.ProposalDecided)

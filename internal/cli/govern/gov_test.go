@@ -104,7 +104,7 @@ func TestCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := fmt.Sprintf("%x", key.KeyID())
-	table := regexp.MustCompile(`(?s)^NUMBER +NAME +STATUS .*\n1 +ca-a +active .*\n4 +ca-d +suspended [^\n]* ` + id[:8] + `\n.*quorum 3 of 4`)
+	table := regexp.MustCompile(`(?s)^NUMBER +NAME +STATUS .*\n1 +ca-a +active .*\n4 +ca-d +suspended [^\n]* ` + id[:8] + ` +\w+\n.*quorum 3 of 4`)
 	if out := run(cli.ExitYes, "member", "list"); !table.MatchString(out) {
 		t.Errorf("member list:\n%s", out)
 	}

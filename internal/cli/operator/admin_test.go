@@ -197,9 +197,9 @@ func testLeak(a *adminTest) {
 			keys = append(keys, key.KeyID)
 		}
 		for contract, name := range map[string]string{credential.Contract: "op-one", match.Contract: "member/op-one"} {
-			var record struct{ Key any }
+			var record struct{ Key, Keys any }
 			a.expect("decoding", json.Unmarshal(must(json.Marshal(must(a.Client.Get(ctx, contract, name)).Value)), &record), reason.Accepted)
-			keys = append(keys, fmt.Sprint(record.Key))
+			keys = append(keys, fmt.Sprint(record.Key, record.Keys))
 		}
 		return keys
 	}
