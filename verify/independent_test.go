@@ -62,7 +62,7 @@ func python(t *testing.T, vectors []vector, first bool, sources ...string) [][][
 		t.Logf("%v: %s", err, out)
 		testtier.Missing(t, "python3-cryptography")
 	}
-	vectors = slices.DeleteFunc(append([]vector{}, vectors...), func(v vector) bool { return strings.HasPrefix(v.Name, postQuantumPrefix) })
+	vectors = slices.DeleteFunc(append([]vector{}, vectors...), func(v vector) bool { return strings.Contains(v.Name, postQuantumPrefix) })
 	in, err := json.Marshal(map[string]any{"Vectors": vectors, "Sources": append([]string{}, sources...), "First": first})
 	must(t, err)
 	cmd := exec.Command(name, "-c", driver)

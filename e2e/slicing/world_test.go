@@ -58,7 +58,7 @@ func newWorld(t *testing.T) *world {
 	genesis := must(bootstrap.ReadGenesisFile("", 4))
 	for _, o := range genesis.Organisations {
 		if o.Name == "op-two" {
-			o.Name, o.LegalName, o.PLMNs, o.DNSSuffixes = "op-three", "Operator Three", []string{"001-03"}, nil
+			o.Name, o.LegalName, o.PLMNs, o.DNSSuffixes, o.NumberRanges = "op-three", "Operator Three", []string{"001-03"}, nil, nil
 			genesis.Organisations = append(genesis.Organisations, o)
 		}
 	}

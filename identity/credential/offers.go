@@ -46,9 +46,9 @@ func (i *Issuer) Offer(ctx context.Context, did, loginKey string) (*Offer, error
 	}
 	code, expiry := rand.Text(), i.cfg.Now().Add(offerLifetime)
 	err := store.Transact(ctx, i.cfg.DB, func(tx *store.Tx) error {
-		tx.Change(`DELETE FROM credential_wallets WHERE did = $1 AND secret NOT IN
-			(SELECT secret FROM credential_wallets WHERE did = $1 AND grant_type = $2 ORDER BY expires DESC LIMIT $3)`, did, grantRefresh, maxWallets-1)
-		tx.Change(`INSERT INTO credential_wallets (secret, grant_type, did, login_key, expires) VALUES ($1, $2, $3, $4, $5)`,
+		tx.Change(`DELETE FROM credential_wallets WHERE did = $1 AND grant_hash NOT IN
+			(SELECT grant_hash FROM credential_wallets WHERE did = $1 AND grant_type = $2 ORDER BY expires DESC LIMIT $3)`, did, grantRefresh, maxWallets-1)
+		tx.Change(`INSERT INTO credential_wallets (grant_hash, grant_type, did, login_key, expires) VALUES ($1, $2, $3, $4, $5)`,
 			digest(code), grantOffer, did, loginKey, expiry.UnixMilli())
 		return nil
 	})
@@ -84,8 +84,8 @@ func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access
 	access, refresh = rand.Text(), family+"."+rand.Text()
 	now := i.cfg.Now()
 	changed, err := store.Changed(i.cfg.DB.ExecContext(ctx, `UPDATE credential_wallets
-		SET secret = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5, family = $9
-		WHERE secret = $6 AND grant_type = $7 AND expires > $8`,
+		SET grant_hash = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5, family = $9
+		WHERE grant_hash = $6 AND grant_type = $7 AND expires > $8`,
 		digest(refresh), grantRefresh, now.Add(walletLifetime).UnixMilli(), digest(access), now.Add(offerLifetime).UnixMilli(),
 		digest(secret), grantType, now.UnixMilli(), digest(family)))
 	if err == nil && !changed {

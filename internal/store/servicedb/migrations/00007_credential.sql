@@ -11,7 +11,7 @@ CREATE TABLE credential_keys (
 
 -- Credential offers, and the wallets that have accepted one.
 CREATE TABLE credential_wallets (
-    secret         TEXT PRIMARY KEY, -- the hash of the offer's code or of the refresh token
+    grant_hash     TEXT PRIMARY KEY, -- the hash of the offer's code or of the refresh token
     grant_type     TEXT NOT NULL,    -- says which of the two it is
     expires        BIGINT NOT NULL,
     did            TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
