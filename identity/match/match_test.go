@@ -336,7 +336,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	anonymous := must(w.owner.newPeer(record, "op-one", impostor.key))
 	anonymous.http = outbound.New(outbound.Config{Policy: outbound.Loopback(), TLS: &tls.Config{InsecureSkipVerify: true}})
 	expect(t, "no certificate", errOf(anonymous.evaluate(ctx, "", [][]byte{{1}})), reason.NotMatching)
-	public := must(New(Config{Ledger: w.owner.cfg.Ledger}).newPeer(record, "op-one", impostor.key))
+	public := must(New(Config{DB: w.owner.cfg.DB, Ledger: w.owner.cfg.Ledger}).newPeer(record, "op-one", impostor.key))
 	expect(t, "a loopback address", errOf(public.list(ctx)), reason.AddressRefused)
 
 	w.expect(q, false)
