@@ -43,8 +43,10 @@ func SPKI(pub crypto.PublicKey) ([]byte, error) {
 	}
 	key, point := pub.(*ecdsa.PublicKey), make([]byte, 65)
 	point[0] = 4 // uncompressed
-	key.X.FillBytes(point[1:33])
-	key.Y.FillBytes(point[33:])
+	//lint:ignore SA1019 PublicKey.Bytes supports only the NIST curves.
+	x, y := key.X, key.Y
+	x.FillBytes(point[1:33])
+	y.FillBytes(point[33:])
 	return asn1.Marshal([]any{sm2Identifier(), asn1.BitString{Bytes: point, BitLength: 8 * len(point)}})
 }
 

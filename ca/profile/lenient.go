@@ -85,7 +85,7 @@ func (k *PublicKey) VerifyPossession(alg int64, msg, sig []byte) bool {
 	if alg != NativeSignature {
 		return k.VerifyCOSE(alg, msg, sig)
 	}
-	for a := ECDSAWithSHA256; int(a) < len(schemes()); a++ {
+	for a := ECDSAWithSHA256; a <= RSAPSSAnySaltSHA512; a++ {
 		if k.Verify(a, msg, sig) {
 			return true
 		}
