@@ -15,6 +15,8 @@ const (
 	PeerConnectionLimit    Code = 963
 	BackendUnreachable     Code = 964
 	ProxyNotAuthenticated  Code = 965
+	PeerLookupFailed       Code = 966
+	PeerLookupLimit        Code = 967
 )
 
 var gateways = []Reason{
@@ -31,4 +33,6 @@ var gateways = []Reason{
 	{PeerConnectionLimit, "peer-connection-limit", "The device opened more connections than the gateway allows, so the gateway closed its oldest one."},
 	{BackendUnreachable, "backend-unreachable", "The gateway admitted the peer, but could not connect to the service behind it."},
 	{ProxyNotAuthenticated, "proxy-not-authenticated", "The forward-auth request did not come from an authenticated proxy."},
+	{PeerLookupFailed, "peer-lookup-failed", "A light gateway could not get verified records of the peer's certificate from any node."},
+	{PeerLookupLimit, "peer-lookup-limit", "A light gateway has reached its limit on lookups of certificates that it does not know yet."},
 }
