@@ -240,10 +240,15 @@ func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, er
 	if n.tiles.Root() != f.Root {
 		return nil, fmt.Errorf("%w: the tiles and the index have different roots at size %d", layout.ErrDamaged, f.Size)
 	}
-	st, err := state.Load(n.store, n.tiles.Frontier())
+	st, err := state.LoadWithoutFilter(n.store, n.tiles.Frontier())
 	if err != nil {
 		return nil, err
 	}
+	n.views.Go(func() { // The index stays open until this ends.
+		if err := st.LoadFilter(n.running, n.store); err != nil && n.running.Err() == nil {
+			n.cfg.Log.Error("cannot read the index into its filter; publishing stays slower until a restart", "err", err)
+		}
+	})
 	if st.Channel().Channel != channel {
 		return nil, errors.New("the directory and the genesis block belong to different channels")
 	}

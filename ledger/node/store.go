@@ -40,9 +40,10 @@ const (
 	tableIndex  = 512 << 10 // index block size in bytes; a table needs about 300 KiB
 )
 
-// indexCache is the size of Pebble's block cache in bytes. OCSP lookups are random, and Pebble's default of 8 MiB
-// cannot even hold the tables' index blocks.
-const indexCache = 64 << 20
+// indexCache is the size of Pebble's block cache in bytes. OCSP lookups are random, so it must hold the tables' index
+// and filter blocks, each of which takes as long to read as a hundred lookups. Those have about 8 MiB for each million
+// certificates. Pebble also charges the memtables to the cache.
+const indexCache = 192 << 20
 
 func openStore(fsys vfs.FS, dir string, log *slog.Logger) (*store, error) {
 	cache := pebble.NewCache(indexCache)

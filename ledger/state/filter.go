@@ -1,6 +1,9 @@
 package state
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"sync/atomic"
+)
 
 // Filter is a blocked Bloom filter over the record keys that uniqueness checks look up. All bits of a key lie in one
 // CPU cache line. The filter only saves reads, because the store confirms every positive answer. With a million
@@ -8,7 +11,13 @@ import "encoding/binary"
 //
 // The filter grows by adding a part of twice the previous size, which gives about a dozen parts for 10^8 keys. It uses
 // 24 bits per key, and each part has about 0.01% false positives.
-type Filter struct{ parts []filterPart }
+type Filter struct {
+	parts []filterPart
+	// partial says that parts lacks the keys that the store had when the state was loaded. Another goroutine collects
+	// those, and sets stored when it has them all. Until then, any key may be present.
+	partial bool
+	stored  atomic.Pointer[Filter]
+}
 
 type filterPart struct {
 	blocks []filterBlock
@@ -56,9 +65,13 @@ func (b *filterBlock) has(bits *filterBlock) bool {
 
 // Add adds a key of at least 24 uniformly distributed bytes.
 func (f *Filter) Add(key []byte) {
-	if f.MayHave(key) {
-		return
+	if !f.inParts(key) {
+		f.insert(key)
 	}
+}
+
+// insert adds a key without checking whether the filter has it already.
+func (f *Filter) insert(key []byte) {
 	if n := len(f.parts); n == 0 || f.parts[n-1].count == f.parts[n-1].limit {
 		limit := filterFirst << n
 		f.parts = append(f.parts, filterPart{blocks: make([]filterBlock, limit*filterBits/blockBits), limit: limit})
@@ -77,6 +90,10 @@ func (f *Filter) MayHave(key []byte) bool {
 	if f == nil {
 		return true
 	}
+	return f.inParts(key) || f.partial && f.stored.Load().MayHave(key)
+}
+
+func (f *Filter) inParts(key []byte) bool {
 	bits := blockBitsOf(key)
 	for i := range f.parts {
 		if f.parts[i].block(key).has(&bits) {

@@ -2,12 +2,16 @@ package state_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"testing"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // TestFilter: a key that was added is always said to be there, one that was not hardly ever, over parts that grow,
@@ -62,4 +66,41 @@ func BenchmarkFilter(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		f.MayHave(keys[(i*2+1)%len(keys)])
 	}
+}
+
+// TestLoadFilterLater checks that a state finds the keys from before and after its loading, both while the filter is
+// incomplete and once it is complete.
+func TestLoadFilterLater(t *testing.T) {
+	x := start(t, 1, plenty, nil)
+	x.publish(x.c.Device("ACME-1", dns, 0))
+	var edge tlog.Frontier
+	for _, l := range x.all {
+		edge.Append(tlog.LeafHash(l))
+	}
+	before := x.store.Clone()
+	var err error
+	if x.head, err = state.LoadWithoutFilter(x.store, edge); err != nil {
+		t.Fatal(err)
+	}
+	loaded := x.head
+	x.publish(x.c.Device("ACME-2", dns, 0))
+	findBoth := func(when string) {
+		t.Helper()
+		for _, name := range []string{"device/ACME-1", "device/ACME-2"} {
+			if k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI(name))); k == nil {
+				t.Errorf("%s: the key of %s is missing: %v", when, name, err)
+			}
+		}
+	}
+	findBoth("without the filter")
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := loaded.LoadFilter(cancelled, before); !errors.Is(err, context.Canceled) {
+		t.Errorf("a cancelled load returned %v", err)
+	}
+	findBoth("after a cancelled load")
+	if err := loaded.LoadFilter(t.Context(), before); err != nil {
+		t.Fatal(err)
+	}
+	findBoth("with the filter")
 }

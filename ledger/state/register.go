@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -94,8 +95,21 @@ type Loader interface {
 // Load reads the final state from a store. It loads the registry into memory, and rebuilds the filter and the status
 // tree. frontier is the right edge of the Merkle tree at the store's size.
 func Load(store Loader, frontier tlog.Frontier) (*State, error) {
+	s, err := LoadWithoutFilter(store, frontier)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.LoadFilter(context.Background(), store); err != nil {
+		return nil, fmt.Errorf("loading the state: %w", err)
+	}
+	return s, nil
+}
+
+// LoadWithoutFilter is like Load, but skips the only step that reads a record for every certificate. The state gives
+// the same answers, but reads the store more often until [State.LoadFilter] has finished.
+func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 	s := Empty(store)
-	s.frontier = frontier
+	s.frontier, s.filter.partial = frontier, true
 	if ok, err := s.get(ledger.RecordChannel, nil, &s.channel); err != nil || !ok {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
@@ -117,7 +131,7 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 		}),
 		load(store, ledger.RecordStanding, 8, func(k []byte, v *ledger.MemberStanding) { s.registry.standing[binary.BigEndian.Uint64(k)] = v }),
 		load(store, ledger.RecordFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
-		s.loadRules(store), s.loadCrashes(store), s.loadFilter(store), s.loadChunks(store))
+		s.loadRules(store), s.loadCrashes(store), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}
@@ -150,10 +164,13 @@ func load[T any](store Loader, kind ledger.RecordKind, size int, add func(key []
 	return nil
 }
 
-func (s *State) loadFilter(store Loader) error {
+// LoadFilter reads the store's keys into the filter that s shares with the states that follow it. It may run while
+// another goroutine uses those states and writes their records, if the store allows that.
+func (s *State) LoadFilter(ctx context.Context, store Loader) error {
+	stored := NewFilter()
 	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordUnprovenKey, ledger.RecordOperatorDER} {
 		for rec, err := range store.Records(kind, nil) {
-			if err != nil {
+			if err := firstError(err, ctx.Err()); err != nil {
 				return err
 			}
 			if !filtered(kind, rec.Key) {
@@ -162,9 +179,10 @@ func (s *State) loadFilter(store Loader) error {
 			if len(rec.Key) != len(ledger.Hash{}) {
 				return fmt.Errorf("a %q record with a key of %d bytes", kind, len(rec.Key))
 			}
-			s.filter.Add(rec.Key)
+			stored.insert(rec.Key)
 		}
 	}
+	s.filter.stored.Store(stored)
 	return nil
 }
 
