@@ -43,6 +43,7 @@ type feedRequest struct {
 	from   uint64
 	wait   time.Duration
 	stream bool
+	bare   bool // events have no decoded fields
 }
 
 // parseFeedRequest parses a change feed request. The Last-Event-ID header, which a browser's EventSource sends when it
@@ -66,6 +67,11 @@ func parseFeedRequest(r *http.Request) (feedRequest, error) {
 				return q, reason.New(reason.BadRequest, "wait must be at most %d seconds, and is not allowed for a stream", maxWait/time.Second)
 			}
 			q.wait = time.Duration(n) * time.Second
+		case "bare":
+			if n > 1 || q.stream {
+				return q, reason.New(reason.BadRequest, "bare must be 0 or 1, and is not allowed for a stream")
+			}
+			q.bare = n == 1
 		default:
 			return q, reason.New(reason.BadRequest, "there is no parameter %.40q", name)
 		}
@@ -156,7 +162,7 @@ func (f *feed) poll(w http.ResponseWriter, r *http.Request, q feedRequest, h led
 			return r.Context().Err()
 		}
 	}
-	events, err := f.pages.get(r.Context(), q.from, h)
+	events, err := f.pages.get(r.Context(), q.from, h, q.bare)
 	if err != nil {
 		return err
 	}
@@ -212,7 +218,7 @@ func (f *feed) stream(w http.ResponseWriter, r *http.Request, next uint64, h led
 
 // write sends a page as server-sent events: one for each entry, then one with the checkpoint that proves them.
 func (f *feed) write(w http.ResponseWriter, r *http.Request, from uint64, h ledger.Head) (next uint64, err error) {
-	events, err := f.pages.get(r.Context(), from, h)
+	events, err := f.pages.get(r.Context(), from, h, false)
 	if err != nil {
 		f.cfg.Logger.Error("answering a request", "path", r.URL.Path, "from", from, "err", err)
 		return from, err

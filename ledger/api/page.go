@@ -27,6 +27,7 @@ const (
 type pageKey struct {
 	from uint64
 	note string
+	bare bool
 }
 
 // page is a cached page. The first request for it builds it.
@@ -51,8 +52,9 @@ func newPages(r ledger.Reader) *pages {
 }
 
 // get returns the page of events that starts at from, as of the head h. The page is shared and must not be modified.
-func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (wire.Events, error) {
-	key := pageKey{from, string(h.Note)}
+// Bare events have no decoded fields.
+func (p *pages) get(ctx context.Context, from uint64, h ledger.Head, bare bool) (wire.Events, error) {
+	key := pageKey{from, string(h.Note), bare}
 	p.mu.Lock()
 	at, ok := p.kept[key]
 	if !ok {
@@ -69,7 +71,7 @@ func (p *pages) get(ctx context.Context, from uint64, h ledger.Head) (wire.Event
 		p.building <- struct{}{}
 		defer func() { <-p.building }()
 		// Other requests wait for this page too, so it must not fail if the first one is cancelled.
-		at.events, at.err = p.build(context.WithoutCancel(ctx), from, h)
+		at.events, at.err = p.build(context.WithoutCancel(ctx), from, h, bare)
 		if at.err != nil {
 			p.forget(key, at)
 		}
@@ -88,7 +90,7 @@ func (p *pages) forget(key pageKey, failed *page) {
 }
 
 // build creates a page from at most one entry bundle and the tiles of the consistency proof.
-func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (wire.Events, error) {
+func (p *pages) build(ctx context.Context, from uint64, h ledger.Head, bare bool) (wire.Events, error) {
 	out := wire.Events{From: from, Events: []json.RawMessage{}, Proven: wire.Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}}}
 	if bundle, ok := tlog.TileAt(tlog.EntriesLevel, from/tlog.TileWidth, h.Size); ok && from < h.Size {
 		raw, err := p.reader.Tile(ctx, bundle)
@@ -104,11 +106,7 @@ func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (wire.Eve
 			if size >= pageBytes {
 				break
 			}
-			event, err := wire.Describe(out.Next, e)
-			if err != nil {
-				return wire.Events{}, err
-			}
-			line, err := json.Marshal(event)
+			line, err := encodeEvent(out.Next, e, bare)
 			if err != nil {
 				return wire.Events{}, err
 			}
@@ -124,6 +122,19 @@ func (p *pages) build(ctx context.Context, from uint64, h ledger.Head) (wire.Eve
 		out.Path = append(out.Path, base64.StdEncoding.EncodeToString(hash[:]))
 	}
 	return out, nil
+}
+
+// encodeEvent returns a log entry as a wire.Event in JSON.
+func encodeEvent(leaf uint64, entry []byte, bare bool) ([]byte, error) {
+	if bare {
+		line := fmt.Appendf(make([]byte, 0, 48+len(entry)*4/3), `{"leaf":%d,"entry":"`, leaf)
+		return append(base64.StdEncoding.AppendEncode(line, entry), `"}`...), nil
+	}
+	event, err := wire.Describe(leaf, entry)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(event)
 }
 
 // tileReader reads a Reader's tiles for proofs.

@@ -123,30 +123,35 @@ func (s *feedStep) merit() time.Time {
 const pageTime = time.Second
 
 func (f *Follower) next(ctx context.Context, wait time.Duration, out *feedStep) error {
-	path := f.c.v1("/events?from=%d&wait=%d", f.edge.Size(), wait/time.Second)
+	path := f.c.v1("/events?from=%d&wait=%d&bare=1", f.edge.Size(), wait/time.Second)
 	raw, err := f.c.ask(ctx, request{method: http.MethodGet, path: path, takes: wait + pageTime})
 	if err != nil {
 		return translate(err)
 	}
-	var page wire.Events
+	var page feedPage
 	if err := json.Unmarshal(raw, &page); err != nil {
 		return untrusted("the events: %v", err)
 	}
 	return f.take(ctx, &page, out)
 }
 
-func (f *Follower) take(ctx context.Context, page *wire.Events, out *feedStep) error {
+// feedPage has the parts of a wire.Events that can be verified.
+type feedPage struct {
+	From   uint64 `json:"from"`
+	Events []struct {
+		Entry []byte `json:"entry"`
+	} `json:"events"`
+	wire.Proven
+}
+
+func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) error {
 	edge := f.edge.Clone()
 	if page.From != edge.Size() {
 		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
 	var lastBlock *tlog.Frontier
-	for _, line := range page.Events {
-		var reported wire.Event
-		if err := json.Unmarshal(line, &reported); err != nil {
-			return untrusted("the event of entry %d: %v", edge.Size(), err)
-		}
-		event, err := wire.Describe(edge.Size(), reported.Entry) // only the entry's bytes are verified
+	for _, reported := range page.Events {
+		event, err := wire.Describe(edge.Size(), reported.Entry)
 		if err != nil {
 			return untrusted("%v", err)
 		}

@@ -58,7 +58,7 @@ func FuzzFollow(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		var page wire.Events
+		var page feedPage
 		if json.Unmarshal(raw, &page) != nil {
 			return
 		}
