@@ -145,6 +145,9 @@ type Epoch struct {
 	Leafless   []Leafless        `cbor:"6,keyasint"`           // transactions of the block that have no log entry
 	Keys       *Hash             `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
 	Suspended  *SuspendedMembers `cbor:"8,keyasint,omitempty"` // nil if no member of MemberSet is suspended after this block
+	// QuorumCuts is [ChannelRecord.QuorumCutsHash] after this block. A quorum's bulk revocation can end an activation's
+	// independence without changing a status, so a reader of snapshots needs proof that it knows all of them.
+	QuorumCuts *Hash `cbor:"9,keyasint,omitempty"`
 }
 
 // SuspendedMembers lists the suspended members of a member set. Every epoch repeats the list, so that a node cannot hide a

@@ -200,4 +200,14 @@ type ChannelRecord struct {
 	Hold      Millis `cbor:"13,keyasint,omitempty"` // minimum activation delay of proposals that grant privileges
 	Main      *Hash  `cbor:"14,keyasint,omitempty"` // id of the main channel; nil in the main channel itself
 	MainSet   *Hash  `cbor:"15,keyasint,omitempty"` // hash of the main channel's newest member set that a Relay has proved
+	// QuorumCuts lists the entries in which a quorum revoked in bulk, oldest first. Each is a big-endian u64 log index.
+	QuorumCuts []byte `cbor:"16,keyasint,omitempty"`
+}
+
+// QuorumCutsHash returns the SHA-256 of QuorumCuts, or nil if that is empty.
+func (c *ChannelRecord) QuorumCutsHash() *Hash {
+	if len(c.QuorumCuts) == 0 {
+		return nil
+	}
+	return new(Sum(c.QuorumCuts))
 }

@@ -24,6 +24,7 @@ type Epoch struct {
 	MemberSet  ledger.Hash              // hash of the active member-set document
 	Height     uint64                   // height of the epoch's block
 	Suspended  *ledger.SuspendedMembers // the suspended members; nil if there are none
+	QuorumCuts *ledger.Hash             // see [ledger.Epoch]
 }
 
 // Fresh checks the age of the epoch, as [Standing.Fresh] does for a status.
@@ -50,7 +51,7 @@ func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 		return nil, reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", proof.Index, err)
 	}
 	return &Epoch{Origin: v.Origin, Leaf: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time), StatusRoot: e.StatusRoot,
-		MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended}, nil
+		MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended, QuorumCuts: e.QuorumCuts}, nil
 }
 
 // A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It keeps only

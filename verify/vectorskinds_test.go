@@ -92,7 +92,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 
 // epochSample returns an epoch with its optional fields set. It lists a number of suspended members.
 func epochSample(e ledger.Epoch, suspended int) *ledger.Epoch {
-	e.Leafless, e.Keys = []ledger.Leafless{{}}, &ledger.Hash{1}
+	e.Leafless, e.Keys, e.QuorumCuts = []ledger.Leafless{{}}, &ledger.Hash{1}, &ledger.Hash{1}
 	e.Suspended = &ledger.SuspendedMembers{Members: slices.Repeat([]uint64{4}, suspended)}
 	return &e
 }

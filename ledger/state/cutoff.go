@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -321,6 +322,9 @@ func (f *folder) cutOff(c *ledger.CutOff, by ledger.Authority, at uint64) (*reas
 	}
 	out.Hash = tlog.Root(hashes)
 	f.cuts = append(slices.Clip(f.cuts), out)
+	if list := &f.st.channel.QuorumCuts; by == ledger.ByQuorum && !bytes.HasSuffix(*list, Uint64Key(at)) { // A vote may enact several.
+		*list = slices.Concat(*list, Uint64Key(at))
+	}
 	return nil, f.noteCut(c, ledger.Cut{From: c.From, Leaf: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 }
 

@@ -143,7 +143,8 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 		return nil, err
 	}
 	epoch := &ledger.Epoch{Header: b.Signed, First: val.fold.first, StatusRoot: status, Rules: st.channel.Rules,
-		MemberSet: ledger.Sum(st.announced()), Leafless: val.leafless, Suspended: st.registry.suspendedAfterBlock()}
+		MemberSet: ledger.Sum(st.announced()), Leafless: val.leafless, Suspended: st.registry.suspendedAfterBlock(),
+		QuorumCuts: st.channel.QuorumCutsHash()}
 	if epoch.Leafless == nil {
 		epoch.Leafless = []ledger.Leafless{}
 	}

@@ -204,6 +204,8 @@ func (r *reader) end(e *ledger.Epoch) error {
 		return err
 	}
 	switch {
+	case !reflect.DeepEqual(e.QuorumCuts, r.st.channel.QuorumCutsHash()):
+		return bad("the hash of the quorum's bulk revocations does not match")
 	case root != e.StatusRoot:
 		return bad("the status root does not match")
 	case e.First != r.first:

@@ -108,7 +108,7 @@ const EFFECTS = table({ 10: uint(), 13: uint() }, {
   28: (v) => tstr(v) && v !== "" });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
-  { 7: hash, 8: row(uint(), many(uint(), 1, 16)) }));
+  { 7: hash, 8: row(uint(), many(uint(), 1, 16)), 9: hash }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 40960), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.

@@ -68,7 +68,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         28: lambda v: TEXT(v) and v != ""})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
-                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16))}))
+                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16)), 9: HASH}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 def body(rule, *ops):
