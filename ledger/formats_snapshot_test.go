@@ -2,6 +2,7 @@ package ledger_test
 
 import (
 	"bytes"
+	"compress/gzip"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -17,7 +18,11 @@ func (e *example) snapshot(t testing.TB, status ledger.Status) {
 	var chunk ledger.Chunk
 	chunk.Set(8, status)
 	e.blocks["text snapshot-head"] = string(ledger.SnapshotHead(proof))
-	e.snap = append(ledger.SnapshotHead(proof), chunk[:]...)
+	file := bytes.NewBuffer(ledger.SnapshotHead(proof))
+	zip := gzip.NewWriter(file)
+	zip.Write(chunk[:])
+	must(t, zip.Close())
+	e.snap = file.Bytes()
 
 	epoch, err := verify.LastEpoch(e.policy, proof)
 	must(t, err)
@@ -37,7 +42,7 @@ func TestFormatsSnapshot(t *testing.T) {
 	file := bytes.NewReader(e.snap)
 	s, err := verify.ReadSnapshot(e.policy, file)
 	must(t, err)
-	st, err := s.Standing(file, 8)
+	st, err := s.Standing(8)
 	must(t, err)
 	if st.Status != ledger.Revoked || s.Size != 13 || s.Counts != [4]uint64{11, 0, 0, 1} {
 		t.Errorf("%+v %+v", s, st)

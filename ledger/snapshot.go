@@ -14,8 +14,8 @@ import (
 const SnapshotLine = "quorate/snapshot/1\n"
 
 // SnapshotHead returns the header of a status snapshot: SnapshotLine, the length of proof in decimal, a line feed, and
-// proof. proof is the receipt of the epoch that ends the tree. The rest of a snapshot consists of all status chunks,
-// ChunkSize bytes each.
+// proof. proof is the receipt of the epoch that ends the tree. The rest of a snapshot is a gzip member with all
+// status chunks. An update has the same header.
 func SnapshotHead(proof []byte) []byte {
 	return append([]byte(SnapshotLine+strconv.Itoa(len(proof))+"\n"), proof...)
 }

@@ -25,7 +25,7 @@ func ExampleReadSnapshot() {
 	receipt, _ := os.ReadFile(dir + "receipt.tlog-proof")
 	published, err := verify.Receipt(trust, receipt, certificate)
 	fmt.Println("published at leaf", published.Leaf, err)
-	standing, err := snapshot.Standing(file, published.Leaf)
+	standing, err := snapshot.Standing(published.Leaf)
 	fmt.Println("status:", standing.Status, err)
 	now := snapshot.AsOf.Add(time.Hour) // time.Now(), where the snapshot is not of long ago
 	fmt.Println(verify.Verdict(published, standing, certificate, now, 24*time.Hour))

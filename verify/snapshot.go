@@ -3,9 +3,13 @@ package verify
 import (
 	"bufio"
 	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -54,22 +58,84 @@ func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 		MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended, QuorumCuts: e.QuorumCuts}, nil
 }
 
-// A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It keeps only
-// the hashes of the status chunks in memory, which is 32 bytes per 1,024 entries.
+// A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It is immutable
+// and safe for concurrent use. It needs about 360 bytes of memory per 1,024 entries, which it shares with its updates.
 type Snapshot struct {
 	Epoch
-	Counts [4]uint64 // number of entries with each ledger.Status
-	chunks []ledger.Hash
-	from   int64 // file offset of the first chunk
+	Counts  [4]uint64 // number of entries with each ledger.Status
+	receipt []byte
+	chunks  []*ledger.Chunk
+	tree    *tlog.ChunkTree
 }
 
 // IsSnapshot reports whether file starts like a status snapshot of any version, as opposed to a status proof.
 func IsSnapshot(file []byte) bool { return bytes.HasPrefix(file, []byte("quorate/snapshot/")) }
 
-// ReadSnapshot reads and verifies a status snapshot (docs/reference/formats). It verifies the epoch first, which limits
-// the number of chunks that it reads, and it rejects trailing data. It does not check the snapshot's age, which
-// [Epoch.Fresh] does.
+// ReadSnapshot reads and verifies a status snapshot (docs/reference/formats/snapshots.md). It verifies the epoch first,
+// which limits how much it reads and decompresses, and it rejects trailing data. It does not check the snapshot's age,
+// which [Epoch.Fresh] does.
 func ReadSnapshot(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
+	none := &Snapshot{tree: tlog.NewChunkTree(nil)}
+	return none.read(p, r, func(e *Epoch, body io.Reader) (map[uint64]*ledger.Chunk, error) {
+		all := map[uint64]*ledger.Chunk{}
+		for n := range ledger.Chunks(e.Leaf) {
+			all[n] = new(ledger.Chunk)
+			if _, err := io.ReadFull(body, all[n][:]); err != nil {
+				return nil, badSnapshot(fmt.Errorf("reading chunk %d of %d: %w", n, ledger.Chunks(e.Leaf), err))
+			}
+		}
+		return all, nil
+	})
+}
+
+// Update reads and verifies an update of s, and returns the new snapshot. It does not change s. The new tree must extend
+// that of s. The error has the code reason.Stale if it is smaller, and reason.BadSnapshotFile if the update does not
+// prove it.
+func (s *Snapshot) Update(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
+	return s.read(p, r, func(e *Epoch, body io.Reader) (map[uint64]*ledger.Chunk, error) {
+		if err := s.readConsistency(e, body); err != nil {
+			return nil, err
+		}
+		changed := map[uint64]*ledger.Chunk{}
+		for next := uint64(0); ; {
+			var record [8 + ledger.ChunkSize]byte
+			switch _, err := io.ReadFull(body, record[:]); {
+			case err == io.EOF:
+				return changed, nil
+			case err != nil:
+				return nil, badSnapshot(fmt.Errorf("reading a changed chunk: %w", err))
+			}
+			n := binary.BigEndian.Uint64(record[:])
+			if n < next || n >= ledger.Chunks(e.Leaf) {
+				return nil, reason.New(reason.BadSnapshotFile, "chunk %d is out of order or beyond the epoch", n)
+			}
+			changed[n], next = new(ledger.Chunk(record[8:])), n+1
+		}
+	})
+}
+
+// readConsistency reads and verifies the proof that the tree of e extends that of s.
+func (s *Snapshot) readConsistency(e *Epoch, body io.Reader) error {
+	if e.Size < s.Size {
+		return reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", e.Size, s.Size)
+	}
+	var count [1]byte
+	_, err := io.ReadFull(body, count[:])
+	path := make([]tlog.Hash, count[0])
+	for i := 0; i < len(path) && err == nil; i++ {
+		_, err = io.ReadFull(body, path[i][:])
+	}
+	if err != nil {
+		return badSnapshot(fmt.Errorf("reading the consistency proof: %w", err))
+	}
+	if err := tlog.VerifyConsistency(path, s.Size, e.Size, s.Root, e.Root); err != nil {
+		return reason.New(reason.BadSnapshotFile, "the %d entries of %s do not continue the %d entries of %s: %v", e.Size, e.Origin, s.Size, s.Origin, err)
+	}
+	return nil
+}
+
+// read verifies a snapshot or an update, and applies it to a copy of s. chunks reads the decompressed body.
+func (s *Snapshot) read(p tlog.NoteVerifier, r io.Reader, chunks func(*Epoch, io.Reader) (map[uint64]*ledger.Chunk, error)) (*Snapshot, error) {
 	in := bufio.NewReader(r)
 	receipt, err := SnapshotReceipt(in)
 	if err != nil {
@@ -79,36 +145,66 @@ func ReadSnapshot(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Snapshot{Epoch: *e, from: int64(len(ledger.SnapshotHead(receipt)))}
-	var tree tlog.Frontier
-	for n := range ledger.Chunks(e.Leaf) {
-		var c ledger.Chunk
-		if _, err := io.ReadFull(in, c[:]); err != nil {
-			return nil, badSnapshot(fmt.Errorf("reading chunk %d of %d: %w", n, ledger.Chunks(e.Leaf), err))
+	// Without a limit, a sender could stream empty DEFLATE blocks for ever.
+	in = bufio.NewReader(io.LimitReader(in, int64(2*ledger.ChunkSize*ledger.Chunks(e.Leaf)+16<<10)))
+	body, err := gzip.NewReader(in)
+	if err != nil {
+		return nil, badSnapshot(fmt.Errorf("reading the gzip header: %w", err))
+	}
+	body.Multistream(false)
+	changed, err := chunks(e, body)
+	if err != nil {
+		return nil, err
+	}
+	for _, rest := range []io.Reader{body, in} {
+		switch _, err := io.ReadFull(rest, make([]byte, 1)); {
+		case err == nil:
+			return nil, badSnapshot(errors.New("unexpected data after the last chunk"))
+		case err != io.EOF:
+			return nil, badSnapshot(fmt.Errorf("reading the end: %w", err))
 		}
-		h := tlog.LeafHash(c[:])
-		tree.Append(h)
-		s.chunks = append(s.chunks, h)
-		for i := range uint64(ledger.ChunkLeaves) {
-			s.Counts[c.Get(i)]++
-		}
 	}
-	switch _, err := in.ReadByte(); {
-	case err == nil:
-		return nil, badSnapshot(errors.New("unexpected data after the last chunk"))
-	case !errors.Is(err, io.EOF):
-		return nil, fmt.Errorf("reading a snapshot: %w", err)
-	}
-	if tree.Root() != e.StatusRoot {
-		return nil, reason.New(reason.WrongStatusRoot, "%d chunks", tree.Size())
-	}
-	// Do not count the padding in the last chunk.
-	s.Counts[ledger.NoStatus] -= ledger.ChunkLeaves*ledger.Chunks(e.Leaf) - e.Leaf
-	return s, nil
+	return s.with(e, receipt, changed)
 }
 
-// SnapshotReceipt reads the header of a snapshot and returns the unverified receipt of its epoch. It leaves in at the
-// first chunk.
+// with returns the snapshot of e that has the changed chunks, and otherwise those of s.
+func (s *Snapshot) with(e *Epoch, receipt []byte, changed map[uint64]*ledger.Chunk) (*Snapshot, error) {
+	next := &Snapshot{Epoch: *e, Counts: s.Counts, receipt: receipt, chunks: make([]*ledger.Chunk, ledger.Chunks(e.Leaf))}
+	copy(next.chunks, s.chunks)
+	hashes := make(map[uint64]tlog.Hash, len(changed))
+	for n, c := range changed {
+		for i := range uint64(ledger.ChunkLeaves) {
+			if old := next.chunks[n]; old != nil {
+				next.Counts[old.Get(i)]--
+			}
+			next.Counts[c.Get(i)]++
+		}
+		next.chunks[n], hashes[n] = c, tlog.LeafHash(c[:])
+	}
+	if n := slices.Index(next.chunks[len(s.chunks):], nil); n >= 0 {
+		return nil, reason.New(reason.BadSnapshotFile, "the new chunk %d is missing", len(s.chunks)+n)
+	}
+	if next.tree = s.tree.Overlay(hashes, uint64(len(next.chunks))); next.tree.Root() != e.StatusRoot {
+		return nil, reason.New(reason.WrongStatusRoot, "%d chunks", len(next.chunks))
+	}
+	// This does not count the padding in the last chunk.
+	next.Counts[ledger.NoStatus] = e.Leaf - next.Counts[ledger.Good] - next.Counts[ledger.Suspended] - next.Counts[ledger.Revoked]
+	return next, nil
+}
+
+// Encode returns the snapshot as a file that [ReadSnapshot] reads.
+func (s *Snapshot) Encode() []byte {
+	out := bytes.NewBuffer(ledger.SnapshotHead(s.receipt))
+	zip := gzip.NewWriter(out)
+	for _, c := range s.chunks {
+		zip.Write(c[:]) // Writes to memory cannot fail.
+	}
+	zip.Close()
+	return out.Bytes()
+}
+
+// SnapshotReceipt reads the header of a snapshot or an update, and returns the unverified receipt of its epoch. It
+// leaves in at the compressed body.
 func SnapshotReceipt(in *bufio.Reader) ([]byte, error) {
 	receipt, err := ledger.ReadSnapshotHead(in)
 	if err != nil {
@@ -120,31 +216,32 @@ func SnapshotReceipt(in *bufio.Reader) ([]byte, error) {
 // badSnapshot adds the code reason.BadSnapshotFile to an error about a malformed or truncated file. It gives I/O errors
 // no code.
 func badSnapshot(err error) error {
-	var cut = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
-	if !cut && errors.Unwrap(err) != nil {
+	_, corrupt := errors.AsType[flate.CorruptInputError](err)
+	malformed := corrupt || slices.Contains([]error{nil, io.EOF, io.ErrUnexpectedEOF, gzip.ErrHeader, gzip.ErrChecksum}, errors.Unwrap(err))
+	if !malformed {
 		return fmt.Errorf("reading a snapshot: %w", err)
 	}
 	return reason.New(reason.BadSnapshotFile, "%v", err)
 }
 
-// Standing returns the status of the entry at log index leaf. file must have the bytes that [ReadSnapshot] read, and
-// the chunk that Standing reads from it is checked against the verified hash. The error has the code
-// reason.LeafNotCovered if the entry is not older than the snapshot's epoch.
+// Status returns the status of the entry at log index leaf. It returns ledger.NoStatus if the entry is not older than
+// the snapshot's epoch.
+func (s *Snapshot) Status(leaf uint64) ledger.Status {
+	if leaf >= s.Leaf {
+		return ledger.NoStatus
+	}
+	return s.chunks[leaf/ledger.ChunkLeaves].Get(leaf)
+}
+
+// Standing is like [Snapshot.Status], for use with [Verdict]. The error has the code reason.LeafNotCovered if the entry
+// is not older than the snapshot's epoch, and reason.NoStatus if it has no status.
 //
 // A snapshot does not say why a status changed. Use a status proof for that.
-func (s *Snapshot) Standing(file io.ReaderAt, leaf uint64) (*Standing, error) {
+func (s *Snapshot) Standing(leaf uint64) (*Standing, error) {
 	if leaf >= s.Leaf {
 		return nil, reason.New(reason.LeafNotCovered, "entry %d is not before the epoch at index %d", leaf, s.Leaf)
 	}
-	var c ledger.Chunk
-	n := leaf / ledger.ChunkLeaves
-	if _, err := file.ReadAt(c[:], s.from+int64(n)*ledger.ChunkSize); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("reading chunk %d of a snapshot: %w", n, err)
-	}
-	if tlog.LeafHash(c[:]) != s.chunks[n] {
-		return nil, reason.New(reason.WrongStatusRoot, "chunk %d is not the one that was verified", n)
-	}
-	status := c.Get(leaf)
+	status := s.Status(leaf)
 	if status == ledger.NoStatus {
 		return nil, reason.New(reason.NoStatus, "entry %d", leaf)
 	}

@@ -2,6 +2,7 @@ package verify_test
 
 import (
 	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -24,11 +25,23 @@ func (w *world) epochOf(size uint64) *draft {
 
 // snapshot is the snapshot of the tree of a size, which an epoch ends.
 func (w *world) snapshot(size uint64, spoil ...func(*draft)) []byte {
-	out := ledger.SnapshotHead(w.epochOf(size).do(spoil...))
+	return append(ledger.SnapshotHead(w.epochOf(size).do(spoil...)), zipped(w.statuses(size))...)
+}
+
+// statuses returns all status chunks of the tree of a size.
+func (w *world) statuses(size uint64) (out []byte) {
 	for _, c := range w.chunks[size-1] {
 		out = append(out, c[:]...)
 	}
 	return out
+}
+
+func zipped(data []byte) []byte {
+	var out bytes.Buffer
+	zip := gzip.NewWriter(&out)
+	zip.Write(data)
+	zip.Close()
+	return out.Bytes()
 }
 
 // snapshot adds a vector whose status is a snapshot, as spoil leaves it.
@@ -77,21 +90,23 @@ func (s *suite) snapshots() {
 	s.snapshot("cut in the length", bad, func([]byte) []byte { return []byte(ledger.SnapshotLine + "12") })
 	s.snapshot("cut in the proof", bad, func(f []byte) []byte { return f[:100] })
 	s.snapshot("cut after the proof", bad, func(f []byte) []byte { return f[:len(f)-len(body)] })
-	s.snapshot("a chunk missing", bad, func(f []byte) []byte { return f[:len(f)-ledger.ChunkSize] })
 	s.snapshot("a byte missing", bad, func(f []byte) []byte { return f[:len(f)-1] })
 	s.snapshot("a byte more", bad, func(f []byte) []byte { return append(f, 0) })
-	s.snapshot("a chunk more", bad, func(f []byte) []byte { return append(f, make([]byte, ledger.ChunkSize)...) })
+	s.snapshot("a second gzip member", bad, func(f []byte) []byte { return append(f, zipped(nil)...) })
+	s.snapshot("a wrong checksum", bad, func(f []byte) []byte { f[len(f)-5] ^= 1; return f })
+	s.snapshot("a reserved block type", bad, func(f []byte) []byte { f[len(f)-len(body)+10] |= 6; return f })
+	s.snapshot("not compressed", bad, func(f []byte) []byte { return append(f[:len(f)-len(body)], w.statuses(w.size())...) })
+	chunks := func(edit func(c []byte) []byte) func([]byte) []byte {
+		return func(f []byte) []byte { return append(f[:len(f)-len(body)], zipped(edit(w.statuses(w.size())))...) }
+	}
+	s.snapshot("a chunk missing", bad, chunks(func(c []byte) []byte { return c[:len(c)-ledger.ChunkSize] }))
+	s.snapshot("a short chunk", bad, chunks(func(c []byte) []byte { return c[:len(c)-1] }))
+	s.snapshot("a chunk more", bad, chunks(func(c []byte) []byte { return append(c, make([]byte, ledger.ChunkSize)...) }))
 	const root = "wrong-status-root"
-	s.snapshot("a bit of the leaf", root, func(f []byte) []byte { f[len(f)-len(body)+3] ^= 1; return f })
-	s.snapshot("a bit of another leaf", root, func(f []byte) []byte { f[len(f)-1] ^= 0x80; return f })
-	s.snapshot("two chunks swapped", root, func(f []byte) []byte {
-		at := len(f) - len(body)
-		return slices.Concat(f[:at], body[ledger.ChunkSize:], body[:ledger.ChunkSize])
-	})
-	s.snapshot("the chunks of an older epoch", root, func(f []byte) []byte {
-		old := w.snapshot(w.sizes[len(w.sizes)-2])
-		return append(f[:len(f)-len(body)], old[len(old)-len(body):]...)
-	})
+	s.snapshot("a bit of the leaf", root, chunks(func(c []byte) []byte { c[3] ^= 1; return c }))
+	s.snapshot("a bit of another leaf", root, chunks(func(c []byte) []byte { c[len(c)-1] ^= 0x80; return c }))
+	s.snapshot("two chunks swapped", root, chunks(func(c []byte) []byte { return slices.Concat(c[ledger.ChunkSize:], c[:ledger.ChunkSize]) }))
+	s.snapshot("the chunks of an older epoch", root, chunks(func([]byte) []byte { return w.statuses(w.sizes[len(w.sizes)-2]) }))
 	spoiled := func(spoil func(*draft)) func([]byte) []byte {
 		return func([]byte) []byte { return w.snapshot(w.size(), spoil) }
 	}
@@ -108,11 +123,7 @@ func (s *suite) snapshots() {
 		size := w.sizes[3]
 		o := w.draft(size-1, w.size())
 		o.receipt = &ledger.ReceiptExtra{Version: 1, Before: w.leaves[size-1], After: []byte{}}
-		out := ledger.SnapshotHead(o.file())
-		for _, c := range w.chunks[size-1] {
-			out = append(out, c[:]...)
-		}
-		return out
+		return append(ledger.SnapshotHead(o.file()), zipped(w.statuses(size))...)
 	})
 	s.snapshot("the epoch in two parts", "good", spoiled(func(d *draft) {
 		d.receipt.Before, d.receipt.After = d.receipt.Before[:50], d.receipt.Before[50:]
@@ -150,7 +161,7 @@ func (s *suite) snapshots() {
 	s.snapshot("an epoch in the leaf's place", "leaf-not-covered", func([]byte) []byte { return fork.snapshot(leaf + 1) })
 }
 
-// TestSnapshot: what a snapshot counts, and that a file which changed since it was verified is not believed.
+// TestSnapshot checks the counts and the statuses of a snapshot.
 func TestSnapshot(t *testing.T) {
 	w := history(t)
 	p := w.c.Policy()
@@ -162,14 +173,8 @@ func TestSnapshot(t *testing.T) {
 		t.Errorf("epoch %d, counts %v", s.Leaf, s.Counts)
 	}
 	leaf := w.leafOf["ACME-K2"]
-	if st, err := s.Standing(bytes.NewReader(file), leaf); err != nil || st.Status != ledger.Revoked || st.Cause != nil || st.AsOf.Unix() != asOf {
+	if st, err := s.Standing(leaf); err != nil || st.Status != ledger.Revoked || st.Cause != nil || st.AsOf.Unix() != asOf {
 		t.Errorf("%+v %v", st, err)
-	}
-	file[len(file)-1] ^= 1
-	for _, f := range [][]byte{file, file[:len(file)-300]} {
-		if _, err := s.Standing(bytes.NewReader(f), leaf); code(err) != reason.WrongStatusRoot {
-			t.Errorf("a changed file: %v", err)
-		}
 	}
 }
 
@@ -185,6 +190,7 @@ func TestSnapshotReadsNoMore(t *testing.T) {
 	}{
 		{"a good one", good, len(good) + 8192},
 		{"not signed by this consortium", w.snapshot(w.size(), func(d *draft) { d.members = nil }), len(good) + 8192},
+		{"empty blocks without end", slices.Concat(good[:len(good)-len(zipped(w.statuses(w.size())))+10], bytes.Repeat([]byte{0, 0, 0, 0xff, 0xff}, 20_000)), len(good) + 32<<10},
 		{"none at all", []byte(strings.Repeat("0", 100)), 8192},
 	} {
 		r := &counted{r: io.MultiReader(bytes.NewReader(c.file), endless{})}
@@ -199,7 +205,7 @@ func TestSnapshotUnreadable(t *testing.T) {
 	w := small(t, 1)
 	good := w.snapshot(w.size())
 	broken := errors.New("the disk is broken")
-	for _, n := range []int{0, 10, 25, 100, len(good) - 100, len(good)} {
+	for _, n := range []int{0, 10, 25, 100, len(good) - 20, len(good) - 1, len(good)} {
 		_, err := verify.ReadSnapshot(w.c.Policy(), io.MultiReader(bytes.NewReader(good[:n]), failing{broken}))
 		if _, refused := reason.CodeOf(err); refused || !errors.Is(err, broken) {
 			t.Errorf("after %d bytes: %v", n, err)
@@ -237,7 +243,7 @@ func FuzzSnapshot(f *testing.F) {
 	p := w.c.Policy()
 	f.Fuzz(func(t *testing.T, file []byte) {
 		s, err := verify.ReadSnapshot(p, bytes.NewReader(file))
-		if err == nil && (s.Size != w.size() || !bytes.Equal(file[len(file)-ledger.ChunkSize:], good[len(good)-ledger.ChunkSize:])) {
+		if err == nil && (s.Size != w.size() || !bytes.HasSuffix(s.Encode(), zipped(w.statuses(w.size())))) {
 			t.Fatal("accepted what nobody signed")
 		}
 	})

@@ -47,7 +47,7 @@ func (v *vector) ask() string {
 			if err != nil {
 				return err
 			}
-			if s, err = all.Standing(file, pub.Leaf); err != nil {
+			if s, err = all.Standing(pub.Leaf); err != nil {
 				return err
 			}
 		} else if v.Status != nil {

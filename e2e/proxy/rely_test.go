@@ -27,7 +27,7 @@ func relyVerbs() []verb {
 			[]string{"records", "entries", "epoch"}, true, trusts},
 		{"policy responders", "policy responders", (*world).place, func(w *world, path string) []string { return []string{"--out", w.gone(path)} },
 			[]string{"records", "entries", "epoch", "ocsp"}, true, ownResponder},
-		{"snapshot pull", "snapshot pull", (*world).snapshot, (*world).renewed, []string{"snapshot", "tiles"}, false, (*world).snapshotted},
+		{"snapshot pull", "snapshot pull", (*world).snapshot, (*world).renewed, []string{"snapshot"}, false, (*world).snapshotted},
 	}
 }
 

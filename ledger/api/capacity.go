@@ -18,7 +18,8 @@ const (
 	maxBatches     = 16  // batch requests
 	maxDryRuns     = 16  // dry runs, which no quota limits
 	maxQueries     = 64  // contract queries, running or waiting for a processor
-	maxSnapshots   = 4   // each stops the index from discarding old records
+	maxSnapshots   = 4   // snapshots, of about 20 kB for a million entries
+	maxUpdates     = 256 // updates of snapshots, of at most 1 MiB each
 	maxEvidence    = 16  // misbehaviour reports
 	maxDelegations = 16  // uploads of responder certificates
 	maxPages       = 16  // explanations and histories, of at most 3 MiB each
@@ -28,7 +29,7 @@ const (
 // Capacity has the concurrency slots for each kind of request. A node has one Capacity, because its channels share its
 // memory and processors.
 type Capacity struct {
-	bodies, urgent, dryRuns, batches, snapshots, pages, evidence, delegations, bundles, followers, queries *share.Slots
+	bodies, urgent, dryRuns, batches, snapshots, updates, pages, evidence, delegations, bundles, followers, queries *share.Slots
 
 	decoding chan struct{} // semaphore for JSON decoding
 }
@@ -57,7 +58,7 @@ func NewCapacity(followers int) *Capacity {
 		batches: of(maxBatches).WithEviction(evictAfter, slotWait), pages: of(maxPages).WithEviction(evictAfter, slotWait),
 		evidence: of(maxEvidence).WithEviction(evictAfter, slotWait), delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
 		snapshots: of(maxSnapshots).WithEviction(0, snapshotWait), bundles: of(maxBundles).WithEviction(evictBundleAfter, slotWait),
-		queries:   of(maxQueries).WithEviction(evictAfter, slotWait),
+		queries: of(maxQueries).WithEviction(evictAfter, slotWait), updates: of(maxUpdates).WithEviction(evictAfter, slotWait),
 		followers: share.NewSlots(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }

@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -15,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 // inLog serves a node as one whose newest log has a number, and gives a client of it that has a policy of log 0.
@@ -91,15 +89,12 @@ func TestReaderInLaterLog(t *testing.T) {
 	if _, epoch, err := c.CurrentMembers(t.Context()); err != nil || epoch.Tree().Log() != 7 {
 		t.Errorf("%+v, %v", epoch, err)
 	}
-	err = c.Snapshot(t.Context(), func(trust tlog.NoteVerifier, r io.Reader) error {
-		all, err := verify.ReadSnapshot(trust, r)
-		if err == nil && all.Origin != "test.example/main/7" {
-			err = fmt.Errorf("a snapshot of %s", all.Origin)
-		}
-		return err
-	})
-	if err != nil {
-		t.Error(err)
+	all, err := c.Snapshot(t.Context(), nil, nil)
+	if err == nil {
+		all, err = c.Snapshot(t.Context(), all, nil)
+	}
+	if err != nil || all.Origin != "test.example/main/7" {
+		t.Errorf("the snapshot is %+v, %v", all, err)
 	}
 }
 

@@ -34,6 +34,7 @@ func (a *api) v1(r routes) {
 	r.get("/epoch", a.epoch, reason.NotFound)
 	r.get("/handovers/{index}", a.handover, reason.BadRequest, reason.NotFound, reason.HandoverUnproved)
 	r.get("/snapshot", a.snapshot, reason.NotFound, reason.Busy, reason.RateLimited)
+	r.get("/snapshot/{index}", a.snapshotUpdate, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/records/{kind}", a.records, reason.BadRequest, reason.Busy, reason.RateLimited)
 	r.get("/explain/{index}", a.explainLeaf, reason.BadRequest, reason.NotFound, reason.NotAPublication, reason.Busy, reason.RateLimited)
 	r.post("/explain", a.explainCertificate, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)

@@ -3,8 +3,6 @@ package api_test
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -18,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -50,7 +47,7 @@ func TestSnapshotPassesOver(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // a test that hangs says nothing
 		defer cancel()
-		if err := cl.Snapshot(ctx, verifySnapshot); err != nil {
+		if _, err := cl.Snapshot(ctx, nil, nil); err != nil {
 			t.Error(err)
 		}
 	}
@@ -76,39 +73,26 @@ func TestSnapshotAsksAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cl.Snapshot(t.Context(), verifySnapshot); err != nil {
+	if _, err := cl.Snapshot(t.Context(), nil, nil); err != nil {
 		t.Error(err)
 	}
-}
-
-func verifySnapshot(trust tlog.NoteVerifier, snapshot io.Reader) error {
-	_, err := verify.ReadSnapshot(trust, snapshot)
-	return err
 }
 
 // epochs is a node whose snapshots are as the test wants them.
 type epochs struct {
 	api.Epochs
-	snapshot func(begin func(int64) io.Writer) error
+	snapshot func() []byte
 }
 
-func (e epochs) Snapshot(_ context.Context, begin func(int64) io.Writer) error {
-	return e.snapshot(begin)
-}
+func (e epochs) Snapshot(context.Context) ([]byte, error) { return e.snapshot(), nil }
 
 // withEpochs is a node of two channels, main and other.
-func withEpochs(snapshot func(begin func(int64) io.Writer) error) http.Handler {
+func withEpochs(snapshot func() []byte) http.Handler {
 	mux, capacity := http.NewServeMux(), api.NewCapacity(0)
 	for _, channel := range []string{"main", "other"} {
 		mux.Handle("/v1/"+channel+"/", api.New(api.Config{Channel: channel, Capacity: capacity, Epochs: epochs{snapshot: snapshot}, Logger: slog.New(slog.DiscardHandler)}))
 	}
 	return mux
-}
-
-func serveEpochs(t *testing.T, snapshot func(begin func(int64) io.Writer) error) string {
-	s := httptest.NewServer(withEpochs(snapshot))
-	t.Cleanup(s.Close)
-	return s.URL + "/v1/main/snapshot"
 }
 
 // TestSnapshotPlaces: one client has one at a time, and who takes his time does not keep more than four places, on all
@@ -117,10 +101,9 @@ func TestSnapshotPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leave := make(chan struct{})
 		defer close(leave)
-		h := withEpochs(func(begin func(int64) io.Writer) error {
+		h := withEpochs(func() []byte {
 			<-leave
-			_, err := begin(1).Write([]byte("x"))
-			return err
+			return []byte("x")
 		})
 		var served []<-chan *http.Response
 		for client := range 4 {
@@ -149,33 +132,6 @@ func TestSnapshotPlaces(t *testing.T) {
 	})
 }
 
-// TestSnapshotBroken: an error before the first byte is a problem; one after it is a cut connection and never a short
-// answer.
-func TestSnapshotBroken(t *testing.T) {
-	broken := errors.New("the disk is broken")
-	resp, err := http.Get(serveEpochs(t, func(func(int64) io.Writer) error { return broken }))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if code, _ := reason.CodeOf(problem.Read(resp)); code != reason.Internal {
-		t.Errorf("%v", code)
-	}
-	resp.Body.Close()
-	resp, err = http.Get(serveEpochs(t, func(begin func(int64) io.Writer) error {
-		if _, err := begin(100_000).Write(make([]byte, 99_000)); err != nil {
-			return err
-		}
-		return broken
-	}))
-	if err == nil {
-		defer resp.Body.Close()
-		_, err = io.ReadAll(resp.Body)
-	}
-	if err == nil {
-		t.Error("half a snapshot came as a whole one")
-	}
-}
-
 // deadlines notes the write deadline that a handler sets.
 type deadlines struct {
 	*httptest.ResponseRecorder
@@ -186,9 +142,9 @@ func (d *deadlines) SetWriteDeadline(t time.Time) error { d.set = append(d.set, 
 
 // TestSnapshotDeadline: a client has time in proportion to what it is sent, and no longer.
 func TestSnapshotDeadline(t *testing.T) {
-	for length, want := range map[int64]time.Duration{1: 20 * time.Second, 64 << 10: 21 * time.Second, 64 << 20: 20*time.Second + 1024*time.Second} {
+	for length, want := range map[int64]time.Duration{1: 20 * time.Second, 64 << 10: 21 * time.Second, 4 << 20: 84 * time.Second} {
 		h := api.New(api.Config{Channel: "main", Logger: slog.New(slog.DiscardHandler),
-			Epochs: epochs{snapshot: func(begin func(int64) io.Writer) error { begin(length); return nil }}})
+			Epochs: epochs{snapshot: func() []byte { return make([]byte, length) }}})
 		w := &deadlines{ResponseRecorder: httptest.NewRecorder()}
 		before := time.Now()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/main/snapshot", nil))

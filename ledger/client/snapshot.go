@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"time"
@@ -12,76 +11,111 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
 // snapshotTime limits how long one node may take to send a snapshot. An honest node's own timeout is shorter.
 const snapshotTime = 10 * time.Minute
 
-// Halt wraps an error that is the caller's and not the node's, such as a failed write. A callback returns it to stop
-// the client from trying other nodes.
-type Halt struct{ Err error }
-
-func (h Halt) Error() string { return h.Err.Error() }
-func (h Halt) Unwrap() error { return h.Err }
-
-// Snapshot streams a status snapshot to take, from one node after another, until take returns nil or a [Halt]. It
-// retries busy nodes for up to Config.Wait.
+// Snapshot returns a verified status snapshot. If previous is not nil, it downloads only what has changed, and the result
+// is never older than previous and extends its tree. check, which may be nil, can refuse a snapshot, for example for its
+// age. After any failure Snapshot asks the next node, and it retries busy nodes for up to Config.Wait.
 //
-// The snapshot is unverified, so take must read it with [verify.ReadSnapshot] and the given trust. If the members have
-// changed, the snapshot includes the chain of member sets, so that it can later be verified with the trust policy
-// alone.
-func (c *Client) Snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
-	return c.Retry(ctx, func() error { return c.snapshot(ctx, take) })
+// If the members have changed, the snapshot includes the chain of member sets, so that its encoding can later be
+// verified with the trust policy alone.
+func (c *Client) Snapshot(ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
+	err = c.Retry(ctx, func() error {
+		s, err = c.snapshot(ctx, previous, check)
+		return err
+	})
+	return s, err
 }
 
-func (c *Client) snapshot(ctx context.Context, take func(trust tlog.NoteVerifier, snapshot io.Reader) error) error {
-	patient := *c.cfg.HTTP
-	patient.Timeout = snapshotTime
-	open := func(ctx context.Context, node int) (*http.Response, error) {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.cfg.Nodes[node]+c.v1("/snapshot"), nil)
-		if err != nil {
-			return nil, err
+// A snapshotBody is a node's unverified snapshot, or its update of one.
+type snapshotBody struct {
+	io.ReadCloser
+	update bool
+}
+
+func (c *Client) snapshot(ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error) (*verify.Snapshot, error) {
+	open := func(ctx context.Context, node int) (snapshotBody, error) {
+		if previous != nil {
+			body, err := c.openSnapshot(ctx, c.cfg.Nodes[node]+c.v1("/snapshot/%d", previous.Size))
+			if code, _ := reason.CodeOf(err); code != reason.NotFound {
+				return snapshotBody{body, true}, err
+			}
 		}
-		c.askForProofs(req)
-		resp, err := patient.Do(req)
-		if err == nil && resp.StatusCode != http.StatusOK {
-			defer resp.Body.Close()
-			return nil, problem.Read(resp)
-		}
-		return resp, err
+		body, err := c.openSnapshot(ctx, c.cfg.Nodes[node]+c.v1("/snapshot"))
+		return snapshotBody{body, false}, err
 	}
 	var failure error
 	for a := range failover.Ask(ctx, c.nodes, c.prepare(ctx, failover.Long), open) {
+		var s *verify.Snapshot
 		if a.Err == nil {
-			a.Err = c.readSnapshot(ctx, a.Node, a.Value.Body, take)
+			s, a.Err = c.readSnapshot(ctx, a.Node, a.Value, previous)
 		}
-		if _, halted := errors.AsType[Halt](a.Err); halted || a.Err == nil {
+		if a.Err == nil && check != nil {
+			a.Err = check(s)
+		}
+		if a.Err == nil {
 			c.nodes.Prefer(a.Node)
-			return a.Err
+			return s, nil
 		}
 		failure = moreInformative(failure, a.Err)
 	}
-	return translate(orNoNode(failure))
+	return nil, translate(orNoNode(failure))
 }
 
-// readSnapshot passes one node's snapshot to take, and closes it.
-func (c *Client) readSnapshot(ctx context.Context, node int, body io.ReadCloser, take func(tlog.NoteVerifier, io.Reader) error) error {
+func (c *Client) openSnapshot(ctx context.Context, url string) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	c.askForProofs(req)
+	patient := *c.cfg.HTTP
+	patient.Timeout = snapshotTime
+	resp, err := patient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		defer resp.Body.Close()
+		return nil, problem.Read(resp)
+	}
+	return resp.Body, nil
+}
+
+// readSnapshot verifies one node's answer, and closes it.
+func (c *Client) readSnapshot(ctx context.Context, node int, body snapshotBody, previous *verify.Snapshot) (*verify.Snapshot, error) {
 	defer body.Close()
 	one, err := c.only(c.cfg.Nodes[node]) // fetch member sets from the same node, so that a dishonest node affects no other
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var in io.Reader = body
 	if len(c.cfg.Nodes) > 1 {
 		in = &pacedReader{body, failover.Long}
 	}
-	snapshot, err := one.portable(ctx, in)
-	if err != nil {
-		return err
+	if in, err = one.portable(ctx, in); err != nil {
+		return nil, err
 	}
-	return take(one, snapshot)
+	read := verify.ReadSnapshot
+	if body.update {
+		read = previous.Update
+	}
+	s, err := read(one, in)
+	switch {
+	case err != nil || previous == nil:
+		return s, err
+	case s.Size < previous.Size:
+		return nil, reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, previous.Size)
+	case !body.update:
+		return s, one.Continues(ctx, previous.Tree(), s.Tree())
+	case s.Size == previous.Size && s.AsOf.Before(previous.AsOf):
+		return previous, nil // Nodes learn of renewed cosignatures at different times.
+	}
+	return s, nil
 }
 
 // A pacedReader closes a response that arrives at less than 16 KiB per second, so that the next node can be asked.

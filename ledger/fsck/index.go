@@ -382,7 +382,7 @@ func (c *checker) compareRecords() {
 			if err != nil {
 				return err
 			}
-			if string(key) == layout.FinalKey {
+			if string(key) == layout.FinalKey || bytes.HasPrefix(key, []byte(layout.ChangedPrefix)) {
 				continue
 			}
 			c.sum.Records++

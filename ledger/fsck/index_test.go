@@ -189,7 +189,7 @@ func TestRecords(t *testing.T) {
 	all := d.records(t)
 	for key, value := range all {
 		kind := key[0]
-		if key == layout.FinalKey || seen[kind] {
+		if key[0] == layout.FinalKey[0] || seen[kind] {
 			continue
 		}
 		seen[kind] = true

@@ -87,6 +87,11 @@ func OrdererOf(log uint64) string {
 // FinalKey is the key of Final in the index. It sorts before every record kind.
 const FinalKey = "\x00final"
 
+// ChangedPrefix starts the keys of a node's own records of changed status chunks, from which it makes the updates of
+// snapshots. The rest of a key is a tree size. The value lists the chunks that were written since the previous record.
+// All these numbers have 8 bytes, big-endian.
+const ChangedPrefix = "\x00changed"
+
 // FinalVersion is the version of the index format. It must change whenever the index records change. A node does not
 // read an index with another version, which must be rebuilt from a copy of the log directory.
 const FinalVersion = 5

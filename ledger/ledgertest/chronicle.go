@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"slices"
 	"time"
@@ -187,8 +186,13 @@ func (x *Chronicle) Epoch(ctx context.Context) ([]byte, error) {
 }
 
 // Snapshot implements api.Epochs. It always returns ledger.ErrNotFound.
-func (x *Chronicle) Snapshot(context.Context, func(length int64) io.Writer) error {
-	return fmt.Errorf("the snapshot of a chronicle: %w", ledger.ErrNotFound)
+func (x *Chronicle) Snapshot(context.Context) ([]byte, error) {
+	return nil, fmt.Errorf("the snapshot of a chronicle: %w", ledger.ErrNotFound)
+}
+
+// SnapshotUpdate implements api.Epochs. It always returns ledger.ErrNotFound.
+func (x *Chronicle) SnapshotUpdate(ctx context.Context, _ uint64) ([]byte, error) {
+	return x.Snapshot(ctx)
 }
 
 // Status implements ledger.Reader. It supports only publications.

@@ -134,6 +134,7 @@ type Node struct {
 	signer       *cosign.Signer
 	facts        *factCache
 	parsed       parseCache
+	compressed   compressedChunks
 	revocations  pendingRevocations
 	turns        atomic.Uint64        // calls of rotatedPeers
 	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running

@@ -1,11 +1,29 @@
 package node
 
 import (
+	"bufio"
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
-	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/klauspost/compress/gzip"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+// These limits keep an update cheap to serve. A reader who is further behind downloads a snapshot.
+const (
+	maxUpdateChunks  = 4096   // chunks in one update, which is 1 MiB before compression
+	maxUpdateChanges = 50_000 // changes of chunks that the node reads for one update
 )
 
 // Epoch returns the receipt of the newest epoch entry, which is the last entry under the newest checkpoint.
@@ -27,35 +45,133 @@ func (n *Node) epoch(v *view) ([]byte, error) {
 	return n.prove(v, last, ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}))
 }
 
-// Snapshot writes the status snapshot of the newest epoch (see docs/reference/formats/snapshots.md). It calls
-// begin with the length in bytes, and writes to the returned writer. An error after that call leaves the output
-// incomplete. The node retains the state of that epoch until Snapshot returns.
-func (n *Node) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {
+// Snapshot returns the status snapshot of the newest epoch (see docs/reference/formats/snapshots.md).
+func (n *Node) Snapshot(ctx context.Context) ([]byte, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer v.release()
 	proof, err := n.epoch(v)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	head, chunks := ledger.SnapshotHead(proof), ledger.Chunks(v.head.Size-1)
-	w := begin(int64(len(head)) + int64(chunks)*ledger.ChunkSize)
-	if _, err := w.Write(head); err != nil {
-		return fmt.Errorf("writing a snapshot: %w", err)
+	chunks, err := n.compressed.of(ctx, v)
+	if err != nil {
+		return nil, fmt.Errorf("compressing the status chunks: %w", err)
 	}
-	for i := range chunks {
-		c, err := n.chunk(v, i)
+	return append(ledger.SnapshotHead(proof), chunks...), nil
+}
+
+// compressedChunks keeps the body of the last snapshot. Its lock lets all readers together use one processor at most.
+type compressedChunks struct {
+	mu   sync.Mutex
+	root ledger.Hash
+	body []byte
+}
+
+func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.body != nil && c.root == v.state.Chunks().Root() {
+		return c.body, nil
+	}
+	var body bytes.Buffer
+	zip := gzip.NewWriter(&body)
+	w := bufio.NewWriterSize(zip, 64<<10)
+	for rec, err := range records(v.snap, ledger.RecordChunk, nil, nil) {
 		if err != nil {
-			return fmt.Errorf("reading status chunk %d: %w", i, err)
-		}
-		if _, err := w.Write(c[:]); err != nil {
-			return fmt.Errorf("writing a snapshot: %w", err)
+			return nil, err
 		}
 		if err := ctx.Err(); err != nil {
-			return err
+			return nil, err
+		}
+		w.Write(rec.Value) // Writes to memory cannot fail.
+	}
+	w.Flush()
+	zip.Close()
+	c.root, c.body = v.state.Chunks().Root(), body.Bytes()
+	return c.body, nil
+}
+
+// SnapshotUpdate returns the update from the snapshot of the tree with size entries to the newest one. It returns
+// [ledger.ErrNotFound] if so much has changed that the reader should download a snapshot. If the node's own tree is
+// smaller, the update has only its epoch, from which the reader learns that.
+func (n *Node) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) {
+	v, err := n.viewFor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer v.release()
+	size = min(size, v.head.Size)
+	changed, err := v.changedChunks(size)
+	if err != nil {
+		return nil, err
+	}
+	proof, err := n.epoch(v)
+	if err != nil {
+		return nil, err
+	}
+	path, err := tlog.ConsistencyProof(n.tiles, size, v.head.Size)
+	if err != nil {
+		return nil, err
+	}
+	body := []byte{byte(len(path))}
+	for _, h := range path {
+		body = append(body, h[:]...)
+	}
+	for _, number := range changed {
+		c, err := n.chunk(v, number)
+		if err != nil {
+			return nil, fmt.Errorf("reading status chunk %d: %w", number, err)
+		}
+		body = append(binary.BigEndian.AppendUint64(body, number), c[:]...)
+	}
+	out := bytes.NewBuffer(ledger.SnapshotHead(proof))
+	// The other levels allocate a megabyte for each writer, and every light gateway asks after every block.
+	zip, _ := gzip.NewWriterLevel(out, gzip.StatelessCompression) // The level is valid, and writes to memory cannot fail.
+	zip.Write(body)
+	zip.Close()
+	return out.Bytes(), nil
+}
+
+// noteChangedChunks records which status chunks the blocks wrote, under the size of the tree after them.
+func noteChangedChunks(b *pebble.Batch, blocks []*commit.Pending, size uint64) error {
+	var numbers [][]byte
+	for _, p := range blocks {
+		for key := range p.State.Writes() {
+			if ledger.RecordKind(key[0]) == ledger.RecordChunk {
+				numbers = append(numbers, []byte(key[1:]))
+			}
 		}
 	}
-	return nil
+	if len(numbers) == 0 {
+		return nil
+	}
+	slices.SortFunc(numbers, bytes.Compare)
+	return b.Set(changedKey(size), bytes.Join(slices.CompactFunc(numbers, bytes.Equal), nil), nil)
+}
+
+func changedKey(size uint64) []byte {
+	return append([]byte(layout.ChangedPrefix), state.Uint64Key(size)...)
+}
+
+// changedChunks returns the numbers of the chunks that were written after the tree had size entries, in order. If size
+// lies within a part that the node fetched as a whole, that includes all chunks of that part.
+func (v *view) changedChunks(size uint64) ([]uint64, error) {
+	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: changedKey(size + 1), UpperBound: after([]byte(layout.ChangedPrefix))})
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	changed, read := map[uint64]bool{}, 0
+	for ok := it.First(); ok; ok = it.Next() {
+		for list := it.Value(); len(list) >= 8; list = list[8:] {
+			changed[binary.BigEndian.Uint64(list)] = true
+			if read++; read > maxUpdateChanges || len(changed) > maxUpdateChunks {
+				return nil, ledger.ErrNotFound
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(changed)), it.Error()
 }

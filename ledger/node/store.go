@@ -210,6 +210,9 @@ func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
 	if err := s.noteRekeys(b, blocks); err != nil {
 		return fmt.Errorf("storing refused rekeys: %w", err)
 	}
+	if err := noteChangedChunks(b, blocks, f.Size); err != nil {
+		return fmt.Errorf("listing the changed status chunks: %w", err)
+	}
 	if err := b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil); err != nil {
 		return err
 	}

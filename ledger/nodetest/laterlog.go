@@ -74,23 +74,26 @@ func (l *LaterLog) Status(ctx context.Context, leaf uint64) (ledger.StatusAnswer
 func (l *LaterLog) Epoch(ctx context.Context) ([]byte, error) { return l.proof(l.Node.Epoch(ctx)) }
 
 // Snapshot implements api.Epochs.
-func (l *LaterLog) Snapshot(ctx context.Context, begin func(length int64) io.Writer) error {
-	var whole bytes.Buffer
-	if err := l.Node.Snapshot(ctx, func(int64) io.Writer { return &whole }); err != nil {
-		return err
+func (l *LaterLog) Snapshot(ctx context.Context) ([]byte, error) {
+	return l.snapshot(l.Node.Snapshot(ctx))
+}
+
+// SnapshotUpdate implements api.Epochs.
+func (l *LaterLog) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) {
+	return l.snapshot(l.Node.SnapshotUpdate(ctx, size))
+}
+
+func (l *LaterLog) snapshot(file []byte, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
 	}
-	rest := bufio.NewReader(&whole)
+	rest := bufio.NewReader(bytes.NewReader(file))
 	receipt, err := l.proof(ledger.ReadSnapshotHead(rest))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	chunks, err := io.ReadAll(rest)
-	if err != nil {
-		return err
-	}
-	out := append(ledger.SnapshotHead(receipt), chunks...)
-	_, err = begin(int64(len(out))).Write(out)
-	return err
+	return append(ledger.SnapshotHead(receipt), chunks...), err
 }
 
 // Sealed implements api.Sealed. The previous log ends with the node's newest tree, and earlier logs have no checkpoint.

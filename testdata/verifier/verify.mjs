@@ -13,6 +13,7 @@ import crypto from "node:crypto";
 import fs from "node:fs";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
+import zlib from "node:zlib";
 
 const { ml_dsa44 } = await import("@noble/post-quantum/ml-dsa.js").catch(() => ({}));
 
@@ -377,8 +378,14 @@ function snapshot(policy, file, leaf) {
   });
   const p = proof(policy, rest.proof, RECEIPT, (x) => Buffer.concat([x.get(2), x.get(3)])), epoch = lastEpoch(p);
   const count = (p.index + 1023n) / 1024n;
-  need(BigInt(rest.chunks.length) === 256n * count, bad);
-  const chunks = Array.from({ length: Number(count) }, (_, i) => rest.chunks.subarray(256 * i, 256 * i + 256));
+  const body = otherwise(bad, () => {
+    // gunzipSync ignores trailing zeros and joins members, so the file must end with the length of the whole body.
+    const { buffer, engine } = zlib.gunzipSync(rest.chunks, { maxOutputLength: Number(256n * count) + 1, info: true });
+    need(engine.bytesWritten === rest.chunks.length && rest.chunks.readUInt32LE(rest.chunks.length - 4) === buffer.length % 2 ** 32, "trailing data");
+    return buffer;
+  });
+  need(BigInt(body.length) === 256n * count, bad);
+  const chunks = Array.from({ length: Number(count) }, (_, i) => body.subarray(256 * i, 256 * i + 256));
   need(treeRoot(chunks.map(leafHash)).equals(epoch.get(3)), "wrong-status-root");
   need(leaf < p.index, "leaf-not-covered");
   const bits = bitsOf(chunks[Number(leaf / 1024n)], leaf);

@@ -7,7 +7,7 @@ it, and 3 if the result is indeterminate.
 
 A test deletes each line marked "# check" in turn, and expects a test vector to fail.
 """
-import argparse, base64, calendar, contextlib, hashlib, re, sys, time
+import argparse, base64, calendar, contextlib, hashlib, re, sys, time, zlib
 from cryptography import exceptions, x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 sha256 = lambda *parts: hashlib.sha256(b"".join(parts)).digest()
@@ -19,7 +19,7 @@ def need(ok, slug):
 def otherwise(slug):
     """Turns any error from malformed input into a refusal with this slug."""
     try: yield
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, exceptions.InvalidSignature):
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, zlib.error, exceptions.InvalidSignature):
         raise Refused(slug)
 # --- CBOR. A verifier needs only integers, strings, arrays, maps and true.
 TRUE = object()  # Python's True would equal the map key 1.
@@ -251,8 +251,10 @@ def snapshot(policy, file, leaf, bad="bad-snapshot-file"):
     need(file.startswith(b"quorate/snapshot/1\n%d\n" % n) and 0 <= n <= 137216 and n <= len(rest), bad)  # check
     x, index, size, root, number, when = proof(policy, rest[:n], RECEIPT, lambda x: x[2] + x[3])
     epoch = last_epoch(x[2] + x[3], index, size, number)
-    chunks = [rest[at:at + 256] for at in range(n, len(rest), 256)]
-    need(len(rest) - n == (index + 1023) // 1024 * 256, bad)  # check
+    length, member = (index + 1023) // 1024 * 256, zlib.decompressobj(wbits=31)
+    with otherwise(bad): body = member.decompress(rest[n:], length + 1)
+    need(member.eof and not member.unused_data and len(body) == length, bad)  # check
+    chunks = [body[at:at + 256] for at in range(0, length, 256)]
     need(tree([sha256(b"\0", c) for c in chunks]) == epoch[3], "wrong-status-root")  # check
     need(leaf < index, "leaf-not-covered")  # check
     bits = chunks[leaf // 1024][leaf % 1024 // 4] >> 2 * (leaf % 4) & 3

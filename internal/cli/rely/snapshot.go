@@ -1,7 +1,6 @@
 package rely
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,8 +21,8 @@ import (
 
 func newSnapshot() *cobra.Command {
 	cmd := &cobra.Command{Use: "snapshot", Short: "Check certificates offline with a file of all statuses",
-		Long: `A snapshot is one file with the status of every certificate, cosigned by a quorum of members. It takes 250 kB for a
-million certificates. Pull it where there is a network, and carry it to the offline site. There, check certificates
+		Long: `A snapshot is one file with the status of every certificate, cosigned by a quorum of members. It takes about 20 kB for
+a million certificates. Pull it where there is a network, and carry it to the offline site. There, check certificates
 against it with their receipts.`,
 		Args: func(cmd *cobra.Command, a []string) error {
 			if len(a) > 0 {
@@ -44,8 +43,9 @@ func newSnapshotPull() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull --node URL --policy FILE --out FILE [--max-age 10m] [--json]",
 		Short: "Download and verify a snapshot",
-		Long: `Download a status snapshot and verify it. The command replaces the file only with a snapshot that is valid, fresh, and
-consistent with the snapshot that the file already holds. Otherwise it keeps the file and tries the next node.`,
+		Long: `Download a status snapshot and verify it. If the file already holds a snapshot, the command downloads only what has
+changed. It replaces the file only with a snapshot that is valid, fresh, and consistent with that one. Otherwise it keeps
+the file and tries the next node.`,
 		Example: "  quorate snapshot pull --node http://127.0.0.1:8440 --policy q/policy --out all.status",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -60,18 +60,16 @@ consistent with the snapshot that the file already holds. Otherwise it keeps the
 			if err != nil {
 				return err
 			}
-			var s *verify.Snapshot
-			err = c.Snapshot(cmd.Context(), func(p tlog.NoteVerifier, body io.Reader) (err error) {
-				s, err = saveSnapshot(p, body, out, func(s *verify.Snapshot) error {
-					if err := continues(cmd.Context(), c, before, s); err != nil {
-						return err
-					}
-					return s.Fresh(time.Now(), maxAge)
-				})
+			s, err := c.Snapshot(cmd.Context(), before, func(s *verify.Snapshot) error { return s.Fresh(time.Now(), maxAge) })
+			if err != nil {
+				return err
+			}
+			err = input.WriteThrough(out, func(w io.Writer) error {
+				_, err := w.Write(s.Encode())
 				return err
 			})
 			if err != nil {
-				return err
+				return input.Usage(err)
 			}
 			if *asJSON {
 				return json.NewEncoder(cmd.OutOrStdout()).Encode(showSnapshot(c.Trust(), s))
@@ -92,7 +90,7 @@ consistent with the snapshot that the file already holds. Otherwise it keeps the
 // no longer verifies. It returns an error if the file is not a snapshot, so that the file is not overwritten.
 func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
-		return nil, input.Usage(fmt.Errorf("%s is not a regular file, so it would receive unverified data; choose another --out", path))
+		return nil, input.Usage(fmt.Errorf("%s is not a regular file; choose another --out", path))
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -118,52 +116,6 @@ func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 		return nil, nil
 	}
 	return s, nil
-}
-
-// saveSnapshot verifies a snapshot while it writes it to a file. The file is replaced only if the snapshot is valid and
-// passes check. A write error is returned as a client.Halt, because another node cannot help.
-func saveSnapshot(p tlog.NoteVerifier, body io.Reader, path string, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
-	var sent error // the error in the data that the node sent
-	err = input.WriteThrough(path, func(w io.Writer) error {
-		disk := &errorWriter{w: w}
-		if s, sent = verify.ReadSnapshot(p, io.TeeReader(body, disk)); sent == nil {
-			sent = check(s)
-		}
-		if disk.err != nil {
-			sent = nil
-			return disk.err
-		}
-		return sent
-	})
-	if err != nil && sent == nil {
-		return nil, client.Halt{Err: input.Usage(err)}
-	}
-	return s, sent
-}
-
-// errorWriter records a write error, which the snapshot parser would otherwise report as a read error.
-type errorWriter struct {
-	w   io.Writer
-	err error
-}
-
-func (f *errorWriter) Write(p []byte) (int, error) {
-	n, err := f.w.Write(p)
-	if err != nil {
-		f.err = err
-	}
-	return n, err
-}
-
-// continues returns an error unless the tree of s extends the tree of the snapshot before it, which may be nil.
-func continues(ctx context.Context, c *client.Client, before, s *verify.Snapshot) error {
-	switch {
-	case before == nil:
-		return nil
-	case s.Size < before.Size:
-		return reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, before.Size)
-	}
-	return c.Continues(ctx, before.Tree(), s.Tree())
 }
 
 // shownSnapshot is the JSON form of a snapshot's totals.
@@ -232,7 +184,7 @@ certificates, it prints one object that describes the snapshot.`,
 				at = cli.ReceiptIn(receipts)
 			}
 			t := cli.NewTally(cmd.OutOrStdout(), asJSON)
-			by := &snapshotChecker{trust: p, known: tlog.CachingVerifier(p), snapshot: s, file: f, maxAge: maxAge}
+			by := &snapshotChecker{trust: p, known: tlog.CachingVerifier(p), snapshot: s, maxAge: maxAge}
 			for it, err := range cli.Certificates(a[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
 				if err != nil {
 					return err
@@ -256,7 +208,6 @@ type snapshotChecker struct {
 	trust    *verify.Trust
 	known    tlog.NoteVerifier // trust with a cache, because receipts often share a checkpoint
 	snapshot *verify.Snapshot
-	file     io.ReaderAt
 	maxAge   time.Duration
 }
 
@@ -279,7 +230,7 @@ func (b *snapshotChecker) check(t *cli.Tally, it client.Item, receipt string, no
 		return t.Verdict(j, err)
 	}
 	j.Published = cli.ShowPublished(pub)
-	st, err := b.snapshot.Standing(b.file, pub.Leaf)
+	st, err := b.snapshot.Standing(pub.Leaf)
 	if err != nil {
 		return t.Verdict(j, err)
 	}
