@@ -6,7 +6,10 @@
 package numbers
 
 import (
+	"bytes"
 	"crypto/ed25519"
+	"crypto/sha256"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,14 +27,47 @@ const Lifetime = 90 * 24 * time.Hour
 type Statement struct {
 	Number    string `json:"number"` // E.164
 	DID       string `json:"did"`
+	Salt      string `json:"salt"`   // hides the DID in a Notice; the holder always uses the same for this number and DID
 	Holder    string `json:"holder"` // short names of operators
 	Recipient string `json:"recipient"`
 	Expiry    int64  `json:"expiry"`              // Unix seconds
 	Signature []byte `json:"signature,omitempty"` // Ed25519, by the holder's key in the contract
 }
 
-func (s *Statement) message() []byte {
-	return append([]byte("quorate/number/statement/1\n"), ledger.Encode([]any{s.Number, s.DID, s.Holder, s.Recipient, s.Expiry})...)
+// A Notice is a statement without its DID, with the same signature. The recipient gives it to all operators.
+type Notice struct {
+	Number    string `json:"number"`
+	Person    []byte `json:"person"` // a commitment to the DID
+	Holder    string `json:"holder"`
+	Recipient string `json:"recipient"`
+	Expiry    int64  `json:"expiry"`
+	Signature []byte `json:"signature"`
+}
+
+func commitment(number, did, salt string) []byte {
+	sum := sha256.Sum256(ledger.Encode([]any{number, did, salt}))
+	return sum[:]
+}
+
+func (s *Statement) notice() Notice {
+	return Notice{s.Number, commitment(s.Number, s.DID, s.Salt), s.Holder, s.Recipient, s.Expiry, s.Signature}
+}
+
+func (s *Statement) message() []byte { return s.notice().message() }
+
+func (n Notice) message() []byte {
+	return append([]byte("quorate/number/statement/1\n"), ledger.Encode([]any{n.Number, n.Person, n.Holder, n.Recipient, n.Expiry})...)
+}
+
+// check returns reason.BadNumberStatement unless the key has signed the notice and it is current.
+func (n Notice) check(key ed25519.PublicKey, now time.Time) error {
+	if len(key) != ed25519.PublicKeySize || !ed25519.Verify(key, n.message(), n.Signature) {
+		return reason.New(reason.BadNumberStatement, "the current key of %s has not signed it", n.Holder)
+	}
+	if n.Expiry <= now.Unix() || n.Expiry > now.Add(Lifetime+time.Hour).Unix() {
+		return reason.New(reason.BadNumberStatement, "it has expired, or is valid for more than 90 days")
+	}
+	return nil
 }
 
 // An Assertion is an operator's claim that one of its subscribers has a number. The ledger must name that operator as
@@ -39,6 +75,12 @@ func (s *Statement) message() []byte {
 type Assertion struct {
 	Operator, DID, Number string
 	Statement             *Statement // what the operator shows; may be nil
+	Salt                  string     // what the holder shows instead, for a person who has ported back
+}
+
+// contradicts reports whether one of these commitments is to another person than the assertion's.
+func (a Assertion) contradicts(noticed [][]byte, salt string) bool {
+	return slices.ContainsFunc(noticed, func(c []byte) bool { return !bytes.Equal(c, commitment(a.Number, a.DID, salt)) })
 }
 
 // Facts are what the deciding party knows about a number.
@@ -49,6 +91,8 @@ type Facts struct {
 	// the DID of the person who has it, if that is known.
 	Ported     bool
 	PortedWith string
+	// Noticed has the commitments in the current notices about the number.
+	Noticed [][]byte
 	// Subscriber is the DID of the party's own subscriber with this number, if it has one.
 	Subscriber string
 }
@@ -62,7 +106,7 @@ func Decide(a Assertion, f Facts, now time.Time) error {
 		return reason.New(reason.NumberNotHeld, "the members have granted no range that contains the number")
 	case f.Subscriber != "" && f.Subscriber != a.DID:
 		return reason.New(reason.NumberNotHeld, "this operator has the number for another subscriber")
-	case a.Operator == f.Holder && f.Ported:
+	case a.Operator == f.Holder && (f.Ported || a.contradicts(f.Noticed, a.Salt)):
 		return reason.New(reason.NumberNotHeld, "the number has been ported away from %s", f.Holder)
 	case a.Operator == f.Holder:
 		return nil
@@ -70,15 +114,11 @@ func Decide(a Assertion, f Facts, now time.Time) error {
 		return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and %s has no statement for it", f.Holder, a.Operator)
 	case s.Number != a.Number || s.DID != a.DID || s.Recipient != a.Operator || s.Holder != f.Holder:
 		return reason.New(reason.BadNumberStatement, "it names another number, person, recipient or holder")
-	case len(f.HolderKey) != ed25519.PublicKeySize || !ed25519.Verify(f.HolderKey, s.message(), s.Signature):
-		return reason.New(reason.BadNumberStatement, "the current key of %s has not signed it", f.Holder)
-	case s.Expiry <= now.Unix() || s.Expiry > now.Add(Lifetime+time.Hour).Unix():
-		return reason.New(reason.BadNumberStatement, "it has expired, or is valid for more than 90 days")
-	case f.PortedWith != "" && f.PortedWith != a.DID:
+	case f.PortedWith != "" && f.PortedWith != a.DID || a.contradicts(f.Noticed, s.Salt):
 		// Otherwise the holder could take a ported number back by giving it to an accomplice.
-		return reason.New(reason.BadNumberStatement, "an earlier statement gives the number to another person")
+		return reason.New(reason.BadNumberStatement, "another statement gives the number to another person")
 	}
-	return nil
+	return s.notice().check(f.HolderKey, now)
 }
 
 // FindHolder returns the holder of the range that contains a number, or "". lookup returns the holder of exactly one

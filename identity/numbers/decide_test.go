@@ -13,6 +13,7 @@ func TestDecide(t *testing.T) {
 	now, key := time.Unix(1_900_000_000, 0), ed25519.NewKeyFromSeed(make([]byte, 32))
 	sign := func(s *Statement) { s.Signature = ed25519.Sign(key, s.message()) }
 	notHeld, bad := reason.NumberNotHeld, reason.BadNumberStatement
+	of := func(did string) [][]byte { return [][]byte{commitment(number, did, "salt")} }
 	for _, c := range []struct {
 		name   string
 		change func(*Assertion, *Statement, *Facts)
@@ -34,10 +35,15 @@ func TestDecide(t *testing.T) {
 		{"expired", func(_ *Assertion, s *Statement, _ *Facts) { s.Expiry = now.Unix(); sign(s) }, bad},
 		{"valid for a year", func(_ *Assertion, s *Statement, _ *Facts) { s.Expiry += 275 * 86400; sign(s) }, bad},
 		{"a second statement", func(_ *Assertion, _ *Statement, f *Facts) { f.Ported, f.PortedWith = true, "bob" }, bad},
+		{"another salt", func(_ *Assertion, s *Statement, _ *Facts) { s.Salt = "pepper" }, bad},
+		{"a notice about the same person", func(_ *Assertion, _ *Statement, f *Facts) { f.Noticed = of("alice") }, 0},
+		{"a notice about another person", func(_ *Assertion, _ *Statement, f *Facts) { f.Noticed = append(of("alice"), of("bob")...) }, bad},
+		{"the holder against a notice", func(a *Assertion, _ *Statement, f *Facts) { a.Operator, a.Salt, f.Noticed = "one", "salt", of("bob") }, notHeld},
+		{"the holder after a return", func(a *Assertion, _ *Statement, f *Facts) { a.Operator, a.Salt, f.Noticed = "one", "salt", of("alice") }, 0},
 	} {
-		s := &Statement{Number: number, DID: "alice", Holder: "one", Recipient: "two", Expiry: now.Add(Lifetime).Unix()}
+		s := &Statement{Number: number, DID: "alice", Salt: "salt", Holder: "one", Recipient: "two", Expiry: now.Add(Lifetime).Unix()}
 		sign(s)
-		a, f := Assertion{"two", "alice", number, s}, Facts{Holder: "one", HolderKey: key.Public().(ed25519.PublicKey)}
+		a, f := Assertion{Operator: "two", DID: "alice", Number: number, Statement: s}, Facts{Holder: "one", HolderKey: key.Public().(ed25519.PublicKey)}
 		c.change(&a, s, &f)
 		if err := Decide(a, f, now); (err == nil) != (c.want == 0) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)

@@ -126,17 +126,17 @@ type state struct {
 	with string    // the operator that serves the row's person now, or else the row's recipient; empty if the row is void
 }
 
-const columns = `n.phone, n.did, n.holder, n.recipient, n.expires, n.signature`
+const columns = `n.phone, n.did, n.salt, n.holder, n.recipient, n.expires, n.signature`
 
 func (s *Statement) fields() []any {
-	return []any{&s.Number, &s.DID, &s.Holder, &s.Recipient, &s.Expiry, &s.Signature}
+	return []any{&s.Number, &s.DID, &s.Salt, &s.Holder, &s.Recipient, &s.Expiry, &s.Signature}
 }
 
 func (s *Service) read(ctx context.Context, number string) (st state, err error) {
 	if st.Holder, err = FindHolder(number, s.holderOf); err != nil {
 		return st, err
 	}
-	if _, err = store.Found(s.reads.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, number), &st.Subscriber); err != nil {
+	if err = s.readOwners(ctx, number, &st.Facts); err != nil {
 		return st, err
 	}
 	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT `+columns+` FROM ported_numbers n WHERE phone = $1`, number), st.row.fields()...)
@@ -155,6 +155,29 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 	return st, err
 }
 
+// readOwners sets Subscriber and Noticed with one statement. The holder and the subscriber's operator go by their own
+// records, so no notice counts for them.
+func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error {
+	query, args := `SELECT did, CAST(NULL AS BYTEA) FROM persons WHERE phone = $1`, []any{number}
+	if f.Holder != s.self {
+		query += ` UNION ALL SELECT '', person FROM number_notices WHERE phone = $1 AND holder = $2 AND expires > $3`
+		args = append(args, f.Holder, s.cfg.Now().Unix())
+	}
+	type row struct {
+		did    string
+		person []byte
+	}
+	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.person} }, query, args...)
+	for _, r := range rows {
+		if r.did != "" {
+			f.Subscriber, f.Noticed = r.did, nil
+			break
+		}
+		f.Noticed = append(f.Noticed, r.person)
+	}
+	return err
+}
+
 // shown returns the stored statement, or nil.
 func (st *state) shown() *Statement {
 	if st.row.Signature == nil {
@@ -170,7 +193,7 @@ func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement,
 	if err != nil {
 		return nil, err
 	}
-	err = Decide(Assertion{s.self, did, number, st.shown()}, st.Facts, s.cfg.Now())
+	err = Decide(Assertion{Operator: s.self, DID: did, Number: number, Statement: st.shown()}, st.Facts, s.cfg.Now())
 	if err != nil || st.Holder == s.self {
 		return nil, err
 	}
@@ -212,9 +235,10 @@ func (s *Service) CheckUnshown(ctx context.Context, operator, number string) err
 }
 
 func (s *Service) store(ctx context.Context, t *Statement) error {
-	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did, holder, recipient, expires, signature)
-		VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (phone) DO UPDATE SET did = $2, holder = $3, recipient = $4, expires = $5, signature = $6`,
-		t.Number, t.DID, t.Holder, t.Recipient, t.Expiry, t.Signature)
+	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did, holder, recipient, expires, signature, salt, received)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (phone)
+		DO UPDATE SET did = $2, holder = $3, recipient = $4, expires = $5, signature = $6, salt = $7, received = $8`,
+		t.Number, t.DID, t.Holder, t.Recipient, t.Expiry, t.Signature, t.Salt, s.cfg.Now().UnixMilli())
 	if err != nil {
 		return fmt.Errorf("storing a statement: %w", err)
 	}

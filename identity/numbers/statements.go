@@ -39,8 +39,9 @@ func (st *state) left(did, operator string) bool {
 }
 
 // Issue signs statements for the operator to, which the caller has authenticated. It leaves out the requests that it
-// refuses, without a reason, so that the operator learns nothing about other people's numbers.
-func (s *Service) Issue(ctx context.Context, to string, requests []Request) (issued []Statement, err error) {
+// refuses, without a reason, so that the operator learns nothing about other people's numbers. salt returns a secret
+// that depends only on its arguments.
+func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt func(number, did string) string) (issued []Statement, err error) {
 	if len(requests) > MaxRequests {
 		return nil, reason.New(reason.TooLarge, "a request names at most %d numbers", MaxRequests)
 	}
@@ -62,11 +63,14 @@ func (s *Service) Issue(ctx context.Context, to string, requests []Request) (iss
 				return nil, err
 			}
 		}
-		t := Statement{Number: r.Number, DID: r.DID, Holder: s.self, Recipient: to, Expiry: s.cfg.Now().Add(Lifetime).Unix()}
+		// An exact expiry would match a notice to the log entry of the person's porting.
+		t := Statement{Number: r.Number, DID: r.DID, Salt: salt(r.Number, r.DID), Holder: s.self, Recipient: to,
+			Expiry: s.cfg.Now().Add(Lifetime).Truncate(24 * time.Hour).Unix()}
 		t.Signature = ed25519.Sign(key, t.message())
 		// The condition keeps concurrent requests from giving a number to two persons, or from reviving one that was taken back.
 		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `UPDATE ported_numbers SET did = $2, holder = $3, recipient = $4,
-			expires = $5, signature = $6 WHERE phone = $1 AND did IN ('', $2)`, t.Number, t.DID, t.Holder, to, t.Expiry, t.Signature))
+			expires = $5, signature = $6, salt = $7 WHERE phone = $1 AND did IN ('', $2)`,
+			t.Number, t.DID, t.Holder, to, t.Expiry, t.Signature, t.Salt))
 		if err == nil && !stored && st.Subscriber == r.DID {
 			stored, err = true, s.store(ctx, &t)
 		}
@@ -228,6 +232,9 @@ func (o *obtainer) fetch(ctx context.Context, holder string, requests []Request)
 // purge deletes the records of numbers that have returned to their holders, and the statements that have expired. It
 // keeps those of the operator's subscribers, for Expiries.
 func (s *Service) purge(ctx context.Context) error {
+	if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM number_notices WHERE expires <= $1`, s.cfg.Now().Unix()); err != nil {
+		return err
+	}
 	for after := ""; ; {
 		page, err := s.Ported(ctx, after, pageSize)
 		if err != nil || len(page) == 0 {

@@ -4,20 +4,29 @@ package oidc
 
 import (
 	"context"
+	"errors"
+	"sync"
+	"time"
 
 	"github.com/quorate-pki/quorate/identity/numbers"
+	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-const statementsPath = "/federation/statements"
+const (
+	statementsPath = "/federation/statements"
+	noticesPath    = "/federation/notices"
+)
 
-// Types of the JWTs that ask for statements and deliver them.
+// Types of the JWTs that ask for statements or notices, and deliver them.
 const (
 	typeStatementRequest = "quorate-statement-request+jwt"
 	typeStatements       = "quorate-statements+jwt"
+	typeNoticeRequest    = "quorate-notice-request+jwt"
+	typeNotices          = "quorate-notices+jwt"
 )
 
-// statements is both of those messages.
+// statements is both messages about statements.
 type statements struct {
 	Requests []numbers.Request   `json:"requests,omitempty"`
 	Issued   []numbers.Statement `json:"issued,omitempty"`
@@ -49,16 +58,23 @@ func (r *release) verifyNumber(check func(number string) error) error {
 func (p *Provider) verifyOwnNumber(ctx context.Context, r *release) error {
 	r.Home = p.cfg.Ledger.Operator()
 	return r.verifyNumber(func(number string) (err error) {
-		r.Statement, err = p.numbers.CheckOwn(ctx, r.DID, number)
+		if r.Statement, err = p.numbers.CheckOwn(ctx, r.DID, number); err == nil && r.Statement == nil {
+			r.NumberSalt = p.numberSalt(number, r.DID)
+		}
 		return err
 	})
+}
+
+// numberSalt returns the salt of this holder's statements. It needs no record, so it outlasts the person's return.
+func (p *Provider) numberSalt(number, did string) string {
+	return p.target("salt " + number + " " + did)
 }
 
 // verifyVisitorNumber is verifyNumber for a release from the operator that the ledger names as the person's home.
 func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
 	r.Home = home
 	return r.verifyNumber(func(number string) error {
-		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement}
+		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt}
 		err := p.numbers.Check(ctx, a)
 		if is(err, reason.BadNumberStatement) && p.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
 			err = p.numbers.Check(ctx, a)
@@ -89,9 +105,54 @@ func (p *Provider) issueStatements(ctx context.Context, in envelope) (out envelo
 	if err != nil {
 		return out, err
 	}
-	if answer.Issued, err = p.numbers.Issue(ctx, from.Name, asked.Requests); err != nil {
+	if answer.Issued, err = p.numbers.Issue(ctx, from.Name, asked.Requests, p.numberSalt); err != nil {
 		return out, err
 	}
 	out.JWT, err = p.seal(typeStatements, from.Name, answer)
 	return out, err
 }
+
+// listNotices answers another operator's copyNotices.
+func (p *Provider) listNotices(ctx context.Context, in envelope) (out envelope, err error) {
+	var after numbers.Cursor
+	from, err := p.open(typeNoticeRequest, in.JWT, &after)
+	if err != nil {
+		return out, err
+	}
+	page, err := p.numbers.Notices(ctx, after)
+	if err == nil {
+		out.JWT, err = p.seal(typeNotices, from.Name, page)
+	}
+	return out, err
+}
+
+// copyNotices fetches the new notices of all other operators at once, for at most a minute. The map keeps its progress.
+// Another operator's outage is no failure, because it harms only that operator's own subscribers.
+func (p *Provider) copyNotices(ctx context.Context, copiers map[string]*numbers.Copier) error {
+	others, err := p.others()
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	errs, quotas := make([]error, len(others)), make([]daemon.Quota, len(others))
+	var copying sync.WaitGroup
+	for i, o := range others {
+		if copiers[o.Name] == nil {
+			copiers[o.Name] = &numbers.Copier{Recipient: o.Name, Fetch: func(ctx context.Context, after numbers.Cursor) (page numbers.Page, err error) {
+				err = p.askHome(ctx, o.Name, question{noticesPath, typeNoticeRequest, typeNotices}, after, &page)
+				return page, err
+			}}
+		}
+		c := copiers[o.Name]
+		copying.Go(func() {
+			if err := p.numbers.Copy(ctx, c); ctx.Err() == nil && !is(err, reason.HomeUnavailable, reason.UntrustedOperator) {
+				errs[i] = err
+			}
+			quotas[i] = c.Quota()
+		})
+	}
+	copying.Wait()
+	p.quotas.Store(&quotas)
+	return errors.Join(append(errs, err)...)
+}
+
+// Quotas says how many notices each other operator has given.
+func (p *Provider) Quotas(context.Context) []daemon.Quota { return *p.quotas.Load() }

@@ -140,7 +140,7 @@ func testRenewal(t *testing.T, one, two *operator) {
 	two.expectRenewal(0, 0)
 	skip(46)
 	two.expectRenewal(1, 0)
-	if e := two.numbers.Expiries(ctx); len(e) != 1 || e[0].Name != "op-one" || e[0].At.Sub(two.now()) < numbers.Lifetime-time.Hour {
+	if e := two.numbers.Expiries(ctx); len(e) != 1 || e[0].Name != "op-one" || e[0].At.Sub(two.now()) < numbers.Lifetime-25*time.Hour {
 		t.Errorf("the expiries are %+v", e)
 	}
 
@@ -148,6 +148,9 @@ func testRenewal(t *testing.T, one, two *operator) {
 	verified(reason.BadNumberStatement)
 	two.expectRenewal(1, 0)
 	statement := must(two.numbers.CheckOwn(ctx, alice.did, aliceNumber))
+	if page := must(two.numbers.Notices(ctx, numbers.Cursor{})); len(page.Notices) != 1 || page.More {
+		t.Errorf("the notices are %+v", page)
+	}
 	if !one.asserts("op-two", alice.did, statement) {
 		t.Error("the holder refuses its own statement")
 	}

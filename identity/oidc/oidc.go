@@ -113,6 +113,7 @@ type Provider struct {
 	sites     *site.Checker
 	numbers   *numbers.Service
 	prompts   *prompts
+	quotas    atomic.Pointer[[]daemon.Quota] // see copyNotices
 }
 
 // New returns a provider. It needs only the database. The caller should also start Run.
@@ -140,6 +141,7 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	p.sites = site.NewChecker(site.Config{DB: cfg.DB, Ledger: cfg.Ledger, Web: cmp.Or(cfg.Sites, p.web), Exempt: p.isExempt,
 		Development: cfg.AcceptUncheckedApps, Now: cfg.Now})
 	p.numbers = numbers.New(numbers.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Now: cfg.Now})
+	p.quotas.Store(new([]daemon.Quota))
 	p.keyChecks = store.NewBatcher(p.noticeReplacement)
 	if p.targetKey, err = cfg.Secrets.Key(ctx, "oidc-target"); err != nil {
 		return nil, err
@@ -171,6 +173,7 @@ func (p *Provider) routes() *http.ServeMux {
 	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
 	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
 	mux.Handle("POST "+statementsPath, serveJSON(p, p.issueStatements))
+	mux.Handle("POST "+noticesPath, serveJSON(p, p.listNotices))
 	mux.Handle("POST "+disclosure.Path, serveJSON(p, p.discloseSubject))
 	mux.Handle("POST "+referredDisclosurePath, serveJSON(p, p.discloseToOperator))
 	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
@@ -224,6 +227,11 @@ func (p *Provider) Run(ctx context.Context) {
 			_, err := p.RenewStatements(ctx)
 			return err
 		})
+	})
+	sites.Go(func() {
+		copiers := map[string]*numbers.Copier{}
+		daemon.Every(ctx, p.cfg.Logger, "copy the notices about ported numbers", time.Minute,
+			func(ctx context.Context) error { return p.copyNotices(ctx, copiers) })
 	})
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {

@@ -115,6 +115,7 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		env.Go(provider.Run)
 		env.Check(Name, dir.check)
 		env.Expires(provider.Expiries)
+		env.Quotas(provider.Quotas)
 		env.ReplaceKeys[Name] = provider.ReplaceKeys
 		mountAdmin(env.Admin, provider, subscribers.Service)
 		return env.Listen(s.Endpoint, provider)

@@ -7,7 +7,21 @@ CREATE TABLE ported_numbers (
     holder    TEXT NOT NULL DEFAULT '',
     recipient TEXT NOT NULL DEFAULT '',
     expires   BIGINT NOT NULL DEFAULT 0, -- Unix seconds, as in the statement
-    signature BYTEA                      -- NULL until there is a statement
+    signature BYTEA,                     -- NULL until there is a statement
+    salt      TEXT NOT NULL DEFAULT '',
+    received  BIGINT NOT NULL DEFAULT 0  -- when the statement was stored
+);
+CREATE INDEX ported_numbers_by_recipient ON ported_numbers (recipient, received, phone);
+
+-- The notices that other operators have published about the numbers that were ported to them.
+CREATE TABLE number_notices (
+    phone     TEXT NOT NULL,
+    recipient TEXT NOT NULL,
+    holder    TEXT NOT NULL,
+    person    BYTEA NOT NULL,  -- a salted commitment to the DID
+    expires   BIGINT NOT NULL, -- Unix seconds
+    listed    BIGINT NOT NULL, -- when the recipient last listed the number
+    PRIMARY KEY (phone, recipient)
 );
 
 -- When each number last lost its owner (identity/person). An event from before that time concerns the former owner.

@@ -1,0 +1,133 @@
+package oidc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/numbers"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/storetest"
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// copiesAll makes an operator copy all notices, as it does when it starts.
+func (o *operator) copiesAll() {
+	o.t.Helper()
+	o.skip(time.Millisecond)
+	expect(o.t, o.copyNotices(o.t.Context(), map[string]*numbers.Copier{}), reason.Accepted)
+}
+
+// copiesFrom makes an operator copy the notices that a dishonest recipient lists.
+func (o *operator) copiesFrom(recipient string, notices ...numbers.Notice) {
+	o.t.Helper()
+	o.skip(time.Millisecond)
+	expect(o.t, o.numbers.Copy(o.t.Context(), &numbers.Copier{Recipient: recipient,
+		Fetch: func(context.Context, numbers.Cursor) (numbers.Page, error) {
+			return numbers.Page{Notices: notices}, nil
+		}}), reason.Accepted)
+}
+
+func TestHolderAssertsAPortedNumber(t *testing.T) {
+	t.Run("SQLite", func(t *testing.T) { w := newWorld(t); testNotices(t, w.operator("op-two"), w.operator("op-three")) })
+	t.Run("PostgreSQL", func(t *testing.T) {
+		testtier.Soak(t)
+		w := newWorld(t)
+		testNotices(t, w.operatorOn("op-two", storetest.Postgres(t)), w.operatorOn("op-three", storetest.Postgres(t)))
+	})
+}
+
+func testNotices(t *testing.T, two, three *operator) {
+	ctx, one, copiers := t.Context(), two.operator("op-one"), map[string]*numbers.Copier{}
+	alice := one.enrol(aliceNumber, "Alice")
+	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	must(two.PortIn(ctx, alice.porting(two, nil)))
+	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
+	mallory := one.enrol(aliceNumber, "Mallory")
+	believes := func(want bool, when string) {
+		t.Helper()
+		if three.asserts("op-one", mallory.did, nil) != want || (three.numbers.CheckUnshown(ctx, "op-one", aliceNumber) == nil) != want {
+			t.Errorf("%s, op-three believes the holder: %t", when, !want)
+		}
+	}
+	believes(true, "before it has a notice")
+	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	believes(false, "with a notice")
+	if got := fmt.Sprint(three.Quotas(ctx)); !strings.Contains(got, "op-two 1 ") {
+		t.Errorf("the quotas are %s", got)
+	}
+	if page := must(json.Marshal(must(two.numbers.Notices(ctx, numbers.Cursor{})))); strings.Contains(string(page), alice.did) ||
+		strings.Contains(string(page), one.numberSalt(aliceNumber, alice.did)) {
+		t.Errorf("the notices reveal the person: %s", page)
+	}
+
+	expect(t, one.numbers.ReplaceKey(ctx), reason.Accepted)
+	three.copiesAll()
+	believes(false, "after the holder has replaced its key")
+	server := two.current.Swap(one.Provider) // It refuses all requests that are meant for op-two.
+	three.copiesAll()
+	believes(false, "while the recipient does not answer")
+	two.current.Store(server)
+
+	expect(t, two.cfg.Persons.Erase(ctx, alice.did), reason.Accepted)
+	two.skip(24 * time.Hour)
+	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	believes(true, "a day after the person's erasure")
+}
+
+func TestRecipientListsFalseNotices(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
+	alice := one.enrol(aliceNumber, "Alice")
+	must(two.PortIn(ctx, alice.porting(two, nil)))
+	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
+	genuine := must(two.numbers.Notices(ctx, numbers.Cursor{})).Notices[0]
+	otherNumber, otherPerson, later := genuine, genuine, genuine
+	otherNumber.Number, otherPerson.Person, later.Expiry = "+8613800000002", digest("Mallory"), genuine.Expiry+1
+	three.copiesFrom("op-two", otherNumber, otherPerson, later)
+	three.copiesFrom("op-four", genuine)
+	if n := three.count("number_notices"); n != "0" {
+		t.Errorf("%s false notices were stored", n)
+	}
+
+	// The former recipient keeps listing its notice after the person has returned.
+	must(one.PortIn(ctx, two.phoneWith(alice.did, alice.card).porting(one, nil)))
+	three.copiesFrom("op-two", genuine)
+	three.register(Registration{}).expectNumber(one, alice, aliceNumber, true)
+	if three.asserts("op-one", "did:another", nil) {
+		t.Error("the notice was not stored")
+	}
+	w.skip(numbers.Lifetime)
+	if three.expectRenewal(0, 0); three.count("number_notices") != "0" {
+		t.Error("an expired notice was kept")
+	}
+}
+
+func TestNoticesComeInPages(t *testing.T) {
+	two, ctx := newWorld(t).operator("op-two"), t.Context()
+	two.report(person.Change{Person: bobNumber, Event: person.Ported, To: "op-one"}) // This is not a number of its subscribers.
+	const all = 1500
+	expect(t, store.Transact(ctx, two.cfg.DB, func(tx *store.Tx) error {
+		for n := range all {
+			number := fmt.Sprint("+86138", 10_000_000+n)
+			tx.Change(`INSERT INTO persons (did, phone) VALUES ($1, $1)`, number)
+			tx.Change(`INSERT INTO ported_numbers (phone, did, recipient, expires, received) VALUES ($1, $1, 'op-two', $2, $3)`,
+				number, two.now().Unix()+3600, n%2)
+		}
+		return tx.Err()
+	}), reason.Accepted)
+	first := must(two.numbers.Notices(ctx, numbers.Cursor{}))
+	second := must(two.numbers.Notices(ctx, first.Next))
+	seen := map[string]bool{}
+	for _, n := range append(first.Notices, second.Notices...) {
+		seen[n.Number] = true
+	}
+	if rest := must(two.numbers.Notices(ctx, second.Next)); len(seen) != all || !first.More || second.More || rest.Notices != nil {
+		t.Errorf("the pages have %d, %d and %d notices about %d numbers", len(first.Notices), len(second.Notices), len(rest.Notices), len(seen))
+	}
+}
