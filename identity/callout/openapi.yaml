@@ -34,9 +34,9 @@ paths:
       operationId: sign
       summary: Have a subscriber's SIM sign a hash
       description: |
-        Show the app's origin, the claims, the message and the code on the phone, ask for the PIN, and answer when the
-        person has decided. Quorate waits until expires_at, at most two minutes, and does not repeat the request.
-        If it closes the connection earlier, cancel the prompt.
+        Show the app's origin, the claims, the message and the pass on the phone. If the request has a code, make the
+        person type it and do not show it. Ask for the PIN, and answer when the person has decided. Quorate waits until expires_at,
+        at most two minutes, and does not repeat the request. If it closes the connection earlier, cancel the prompt.
       parameters: *signed
       requestBody:
         required: true
@@ -91,6 +91,9 @@ components:
             message: &message {type: string, description: The app's binding_message.}
             purpose: &purpose {type: string, example: "dpv:FraudPreventionAndDetection"}
             claims: &claims {type: array, items: {type: string}, description: What the app will receive.}
+            pass: &pass
+              type: string
+              description: Set if an unknown browser has asked. Show it, so that the person can sign in during a flood.
             did: {type: string}
             key_id: {type: string}
             key_kind: {type: string, enum: [card, passkey]}
@@ -113,13 +116,15 @@ components:
         message: *message
         purpose: *purpose
         claims: *claims
-        code: {type: string, description: The four digits that the browser shows. CIBA requests have none.}
+        pass: *pass
+        code: {type: string, description: The four digits that the browser or the app shows. A CIBA request may have none.}
     SignAnswer:
       type: object
       required: [result]
       properties:
         result: {type: string, enum: [signed, declined, unreachable]}
         signature: {type: string, format: byte, description: "ECDSA with P-256, in DER or as the 64 bytes of r and s."}
+        code: {type: string, description: The digits that the person has typed. Required with signed if the request has a code.}
     TokenRequest:
       type: object
       required: [token, client_id, app_origin]

@@ -43,13 +43,15 @@ type Prompt struct {
 	Message   string   `json:"message,omitempty"` // the app's binding_message
 	Purpose   string   `json:"purpose,omitempty"`
 	Claims    []string `json:"claims,omitempty"`
-	Code      string   `json:"code,omitempty"` // the matching code that the browser shows
+	Code      string   `json:"code,omitempty"` // the matching code; the person must type it, and must not see it
+	Pass      string   `json:"pass,omitempty"` // lets the person past the limit that strangers have used up
 }
 
 // A SignAnswer is the answer to a SignRequest.
 type SignAnswer struct {
 	Result    string `json:"result"`              // Signed, Declined or Unreachable
 	Signature []byte `json:"signature,omitempty"` // ECDSA with P-256, in DER or as the 64 bytes of r and s
+	Code      string `json:"code,omitempty"`      // what the person has typed
 	// KeyID names the key that verified the signature. The platform has no say in it.
 	KeyID string `json:"-"`
 }
@@ -76,6 +78,9 @@ func (s *SIM) Sign(ctx context.Context, r SignRequest, message []byte, keys []lo
 	err = s.call(ctx, r, &a, func() error {
 		if a.Result == Declined || a.Result == Unreachable {
 			return nil
+		}
+		if r.Code != "" && a.Code == "" {
+			return errors.New("the answer lacks the code that the person has typed")
 		}
 		if raw := a.Signature; len(raw) == 64 {
 			a.Signature, _ = asn1.Marshal([]*big.Int{new(big.Int).SetBytes(raw[:32]), new(big.Int).SetBytes(raw[32:])}) // It cannot fail.

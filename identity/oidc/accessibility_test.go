@@ -45,6 +45,8 @@ func samplePages() map[string]pages.Page {
 		"sign-in-problem": pages.SignIn{Login: native, ByPhone: true, Phone: "138", Problem: "bad-number", WantsPasskey: true},
 		"sign-in-ready":   pages.SignIn{Login: own, ByLink: true, Ready: true},
 		"setup":           pages.SignIn{Login: app, Setup: true, ByPhone: true, ByLink: true},
+		"sign-in-flood":   pages.SignIn{Login: app, ByPhone: true, ByQR: true, Phone: aliceNumber, Problem: "flood"},
+		"setup-flood":     pages.SignIn{Login: app, Setup: true, ByLink: true, Phone: aliceNumber, Problem: "flood"},
 		"consent":         consent,
 		"approval":        pages.Approval{Consent: consent, Message: "Pay 120 yuan"},
 		"waiting-phone":   pages.Waiting{Login: app, Method: "phone", Phone: aliceNumber, App: true, SIM: true, Code: "4711"},

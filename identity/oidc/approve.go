@@ -33,7 +33,10 @@ func (p *Provider) target(number string) string { return keyedHash(p.targetKey, 
 func (p *Provider) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
 	now := p.cfg.Now()
 	s.Method, s.AskedAt, s.Offered, s.purgeAt = method, now, offered, now.Add(pageLifetime)
-	s.sender = cmp.Or(s.sender, "app:"+s.Ask.ClientID)
+	s.sender = cmp.Or(s.sender, appPrefix+s.Ask.ClientID)
+	if s.unsolicited() {
+		s.purgeAt = now.Add(missedLifetime)
+	}
 	s.advance(stateWaiting, now.Add(answerLifetime))
 	switch method {
 	case methodPhone:
@@ -42,9 +45,7 @@ func (p *Provider) askPerson(ctx context.Context, s *session, method, number str
 		s.target, s.Deadline = p.target("link "+number), s.purgeAt
 	}
 	if method == methodPhone && s.Flow != flowCIBA {
-		var random [8]byte
-		rand.Read(random[:])
-		s.Code = fmt.Sprintf("%04d", binary.BigEndian.Uint64(random[:])%10_000)
+		s.Code = newMatchingCode()
 	}
 	err := p.announce(ctx, s, number)
 	if err == nil {
@@ -54,6 +55,12 @@ func (p *Provider) askPerson(ctx context.Context, s *session, method, number str
 		p.promptSIM(*s, number)
 	}
 	return err
+}
+
+func newMatchingCode() string {
+	var random [8]byte
+	rand.Read(random[:])
+	return fmt.Sprintf("%04d", binary.BigEndian.Uint64(random[:])%10_000)
 }
 
 // app returns the app of a session. Every page and every request to a phone takes its app from here.
@@ -209,6 +216,8 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 		return cmp.Or(p.deny(ctx, s), unmet)
 	}
 	switch r.Kind {
+	case phone.Account:
+		err = p.sessions.forgetMissed(ctx, p.target(who.Phone))
 	case phone.AddKey:
 		err = p.addPasskey(ctx, s, who, login.Endorsement{By: key.Key, Version: s.NewKey.Version, Signature: a.Signature})
 	case phone.SignIn:
@@ -222,7 +231,7 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 	if err != nil {
 		return err
 	}
-	s.DID, s.target, s.sender, s.Offered = who.DID, "", "", nil
+	s.DID, s.target, s.sender, s.Offered, s.purgeAt = who.DID, "", "", nil, s.AskedAt.Add(pageLifetime)
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return p.sessions.save(ctx, s)

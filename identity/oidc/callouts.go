@@ -56,9 +56,13 @@ func (p *Provider) announce(ctx context.Context, s *session, number string) (err
 		if e.Data.Prompt = promptOf(r); s.ByPasskey {
 			e.Data.URL = p.cfg.Issuer + approvalPath + s.id
 		}
+	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App: // A request that takes no pass to the SIM must not count.
+		_, err := p.app(s)
+		return err
 	default:
 		return nil
 	}
+	e.Data.Pass = p.passFor(s, number)
 	lane := callout.Apps
 	if s.anonymous() {
 		lane = callout.Anonymous
@@ -94,7 +98,8 @@ func newPrompts() *prompts {
 func (p *Provider) promptSIM(s session, number string) {
 	p.prompts.running.Go(func() {
 		err := p.askSIM(p.prompts.ctx, &s, number)
-		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak, reason.WrongPerson) {
+		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
+			reason.WrongPerson, reason.WrongMatchingCode) {
 			p.cfg.Logger.Warn("cannot ask a SIM to approve a login", "error", err)
 		}
 	})
@@ -117,18 +122,20 @@ func (p *Provider) askSIM(ctx context.Context, s *session, number string) error 
 	}
 	consent := r.Consent(nil)
 	question := callout.SignRequest{Phone: number, ExpiresAt: s.Deadline.UTC().Truncate(time.Second), Prompt: promptOf(r)}
-	question.Code = s.Code
+	question.Code, question.Pass = s.Code, p.passFor(s, number)
 	a, err := p.callSIM(ctx, s, question, r.ApprovalMessage(consent), keys)
 	switch {
-	case err == nil && a.Result == callout.Signed: // This checks the session and the person again.
-		_, err = p.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: s.Code, Consent: consent, KeyID: a.KeyID,
+	case err == nil && a.Result == callout.Signed: // This checks the typed code, and the session and the person again.
+		_, err = p.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: a.Code, Consent: consent, KeyID: a.KeyID,
 			Signature: login.Signature{Value: a.Signature}})
 	case err == nil && a.Result == callout.Declined:
 		s.conclude(who.DID, "denied", "method="+s.Method)
 		err = p.deny(ctx, s)
 	case s.Flow == flowCIBA && !s.ByPasskey && !p.cfg.Phones.App:
 		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is enrolled.
-		s.Refusal = reason.CalloutFailed
+		if s.Refusal = reason.CalloutFailed; err != nil { // The platform's outage must not count against the app for a day.
+			s.purgeAt = s.AskedAt.Add(pageLifetime)
+		}
 		_ = p.deny(ctx, s) // Otherwise the request expires.
 	}
 	return err

@@ -40,7 +40,7 @@ func TestSIMCallout(t *testing.T) {
 		var pair []*big.Int
 		must(asn1.Unmarshal(must(alice.card.Sign(rand.Reader, request.Hash, crypto.SHA256)), &pair))
 		raw := append(pair[0].FillBytes(make([]byte, 32)), pair[1].FillBytes(make([]byte, 32))...)
-		says(callout.SignAnswer{Result: callout.Signed, Signature: raw})(w, r, body)
+		says(callout.SignAnswer{Result: callout.Signed, Signature: raw, Code: request.Code})(w, r, body)
 		asked <- request
 	})
 	b := newTab().open(shop.authorizeURL("openid profile"))

@@ -51,12 +51,20 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return pr.protocolError(err)
 	}
 	s := pr.sessions.draft(flowCIBA, a)
-	as.AuthReqID, s.Secret = s.newToken()
+	if x.form.Get("matching_code") == "true" {
+		s.Code = newMatchingCode()
+	} else if !byToken {
+		s.sender = cibaPrefix + a.ClientID
+	}
+	// The code ends the id, where every client library lets the app read it. The app cannot have put it in its message.
+	as.AuthReqID, _ = s.newToken()
+	as.AuthReqID += s.Code
+	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
 	if byToken && a.tokenSuffices() {
 		return pr.protocolError(pr.approveByToken(ctx, s, who))
 	}
-	s.ByPasskey = pr.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
+	s.ByPasskey = s.Code == "" && pr.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
 		slices.ContainsFunc(who.Keys, func(k person.Key) bool { return k.Kind == login.Passkey })
 	if !s.ByPasskey && !(who.HasCard() && pr.offers(methodPhone) && a.allows(methodPhone)) {
 		return errUnknownUser()

@@ -3,16 +3,12 @@ package oidc
 // A login is stored when the person chooses a method, which needs no credential. This file has the limits on logins
 // that nobody has approved. Each one counts for pageLifetime, or until it is approved.
 //
-// A number's allowance is divided, so that strangers cannot use it up. Each app has its own part, the browsers in which
-// the number has signed in share one, and all other browsers share another.
+// A number's allowance is divided among senders, so that strangers cannot use it up. senders.go says who they are.
 
 import (
 	"context"
-	"net/http"
-	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -21,8 +17,11 @@ const (
 	// maxUnapproved is how many requests a phone number receives from one sender.
 	maxUnapproved = 5
 	// maxStrangers is how many it receives from all addresses together, and maxLinks is the same for onboarding links.
-	maxStrangers = 40
-	maxLinks     = 20
+	maxStrangers = 10
+	maxLinks     = 6
+	// maxMissed is how many prompts without a matching code it receives from one app. They count for missedLifetime.
+	maxMissed      = 3
+	missedLifetime = 24 * time.Hour
 
 	// defaultPerAddress is the default of Config.MaxUnapproved.
 	defaultPerAddress = 200
@@ -30,6 +29,8 @@ const (
 	maxAnonymous = 100_000
 	// freeShares is the number of addresses for which an address must leave as much room as it takes.
 	freeShares = 100
+	// minPerAddress is what an address may have even if the table is full. The oldest requests then make room.
+	minPerAddress = 3
 
 	// maxApproved is how many logins one key approves at one instance within pageLifetime. The audit trail keeps each
 	// for years, so one subscriber could otherwise fill the database.
@@ -38,39 +39,12 @@ const (
 	maxKept = 100
 )
 
-// addressPrefix starts the sender of a request from a browser. Other senders have authenticated.
-const addressPrefix = "address:"
-
-// knownSender is the sender of a request from a browser in which the number has signed in before.
-const knownSender = "known"
-
-func (s *session) anonymous() bool { return strings.HasPrefix(s.sender, addressPrefix) }
-
-// party names who caused a request, for the limits that all numbers share.
-func (s *session) party() string {
-	if s.sender == knownSender || s.sender == "app:"+accountClient {
-		return s.target
-	}
-	return s.sender
-}
-
-// knownMark returns the value of the cookie that makes a browser a knownSender for a number.
-func (p *Provider) knownMark(number string) string { return p.target("known " + number) }
-
-// rememberNumber gives that cookie to a browser whose request to a number has been approved.
-func (p *Provider) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
-	if s.State != stateApproved || s.Method != methodPhone {
-		return
-	}
-	if who, err := p.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
-		p.setCookie(w, p.siteCookie(knownCookie), p.knownMark(who.Phone), "/", 365*24*time.Hour)
-	}
-}
-
 // part returns the part of its number's allowance against which a request counts. It consists of the senders that match
 // a pattern. The sender's own requests count 1+weight times, so its share shrinks as the part fills.
 func (s *session) part() (pattern string, weight, size int) {
 	switch {
+	case s.unsolicited():
+		return s.sender, 0, maxMissed
 	case !s.anonymous():
 		return s.sender, 0, maxUnapproved
 	case s.Method == methodLink: // Each link costs a message, so one address gets two.
@@ -79,24 +53,30 @@ func (s *session) part() (pattern string, weight, size int) {
 	return addressPrefix + "%", maxStrangers/maxUnapproved - 1, maxStrangers
 }
 
-// senderOf returns the name under which a browser's requests count. The database does not get the address itself.
-func (p *Provider) senderOf(r *http.Request) string {
-	return addressPrefix + keyedHash(p.targetKey, share.Client(r.RemoteAddr))
+// forgetMissed lets all apps prompt a number again.
+func (t *sessions) forgetMissed(ctx context.Context, target string) error {
+	_, err := t.writer.Exec(ctx, `UPDATE oidc_sessions SET sender = NULL WHERE target = $1 AND sender || '' LIKE $2`, target, cibaPrefix+"%")
+	return err
 }
 
 // allowance returns how many requests one address may have while all addresses have this many. It shrinks as the table
 // fills, so that filling it takes several hundred addresses.
 func allowance(perAddress, total int) int {
-	return min(perAddress, (maxAnonymous-total+freeShares-1)/freeShares)
+	return min(perAddress, max(minPerAddress, (maxAnonymous-total+freeShares-1)/freeShares))
 }
 
-// currentAllowance returns the allowance of an address. It counts the requests of all addresses once a second.
+// currentAllowance returns the allowance of an address. Once a second, it counts the requests of all addresses, and
+// deletes the oldest ones beyond maxAnonymous.
 func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now := t.now(); now.Sub(t.counted).Abs() >= time.Second {
 		err := t.db.QueryRowContext(ctx, `SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
 			addressPrefix+"%", now.UnixMilli()).Scan(&t.anonymous)
+		if excess := t.anonymous - maxAnonymous; err == nil && excess > 0 {
+			_, err = t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id IN (SELECT id FROM oidc_sessions
+				WHERE sender LIKE $1 AND purge_at > $2 ORDER BY purge_at LIMIT $3)`, addressPrefix+"%", now.UnixMilli(), excess)
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -171,6 +151,8 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 		return reason.New(reason.LoginNotPending, "")
 	case s.target == "" || anonymous && used >= allowed:
 		return reason.New(reason.AddressFlood, "")
+	case s.unsolicited():
+		return reason.New(reason.LoginFlood, "the person has left %d requests of this app unapproved; send matching_code=true", maxMissed)
 	}
 	return reason.New(reason.LoginFlood, "")
 }

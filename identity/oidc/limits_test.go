@@ -60,15 +60,15 @@ func TestStrangersCannotBlockANumber(t *testing.T) {
 		for tabAt(10+addresses).open(o.cfg.Issuer+accountPath).enter(aliceNumber).status == http.StatusOK {
 		}
 	}
-	if n := len(must(alice.Pending(t.Context()))); n != maxStrangers || addresses < 15 {
+	if n := len(must(alice.Pending(t.Context()))); n != maxStrangers || addresses < 4 {
 		t.Errorf("%d addresses sent %d requests", addresses, n)
 	}
-	for range maxUnapproved {
+	for range maxMissed {
 		has(t, rival.ask(aliceNumber, "openid"), "error", nil)
 	}
 	has(t, rival.ask(aliceNumber, "openid"), "error", "slow_down")
 
-	for range maxUnapproved - 1 { // The person may miss some requests.
+	for range maxMissed - 1 { // The person may miss some requests.
 		has(t, bank.ask(aliceNumber, "openid"), "error", nil)
 	}
 	o.skip(time.Second)
@@ -105,14 +105,14 @@ func TestOnePersonCannotFloodTheTrail(t *testing.T) {
 }
 
 func TestAllowance(t *testing.T) {
-	for perAddress, want := range map[int]int{defaultPerAddress: 900, maxAnonymous: 700} {
+	for perAddress, want := range map[int]int{defaultPerAddress: 800, maxAnonymous: 600} {
 		addresses, total := 0, 0
-		for ; allowance(perAddress, total) > 0; addresses++ {
+		for ; total < maxAnonymous; addresses++ {
 			for used := 0; used < allowance(perAddress, total); used++ {
 				total++
 			}
 		}
-		if total != maxAnonymous || addresses < want {
+		if total >= maxAnonymous+minPerAddress || addresses < want {
 			t.Errorf("with %d each, %d addresses stored %d requests", perAddress, addresses, total)
 		}
 	}

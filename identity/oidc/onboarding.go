@@ -39,12 +39,19 @@ func (p *Provider) onboardingToken(s *session, number string) string {
 }
 
 func (p *Provider) onboardingURL(s *session, number string) string {
-	return p.cfg.Issuer + signInPath(s.id) + "/link#" + p.onboardingToken(s, number)
+	address := p.cfg.Issuer + signInPath(s.id) + "/link"
+	if pass := p.passFor(s, number); pass != "" {
+		address += "?pass=" + pass
+	}
+	return address + "#" + p.onboardingToken(s, number)
 }
 
-// onLink calls a handler with a session whose link is still valid.
+// onLink calls a handler with a session whose link is still valid. Any browser may keep the link's pass.
 func (p *Provider) onLink(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
+		if pass := r.URL.Query().Get("pass"); pass != "" && len(pass) <= 20 {
+			p.setCookie(w, p.siteCookie(passCookie), pass, "/", 2*passPeriod)
+		}
 		s, err := p.resume(r)
 		if is(err, reason.WrongBrowser, reason.LoginNotPending) ||
 			err == nil && (s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {

@@ -35,6 +35,7 @@ func (b *tab) askForLink(number string) *tab {
 // useLink creates a passkey through an onboarding link.
 func (a *authenticator) useLink(b *tab, link string) object {
 	address, token, _ := strings.Cut(link, "#")
+	address, _, _ = strings.Cut(address, "?")
 	return a.ceremony(b, address, object{"link": token})
 }
 

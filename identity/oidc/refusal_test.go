@@ -210,15 +210,15 @@ func TestFloodOfRequests(t *testing.T) {
 		wg.Go(func() { shop.ask(aliceNumber, "openid") })
 	}
 	wg.Wait()
-	if n := len(must(alice.Pending(t.Context()))); n != maxUnapproved {
+	if n := len(must(alice.Pending(t.Context()))); n != maxMissed {
 		t.Errorf("the phone has %d requests", n)
 	}
-	has(t, shop.ask(aliceNumber, "openid"), "error", "slow_down", "error_description", "login-flood: "+reason.Of(reason.LoginFlood).Sentence)
+	describes(t, shop.ask(aliceNumber, "openid"), "slow_down", reason.LoginFlood)
 	b := newTab().open(shop.authorizeURL("openid"))
 	b.enter(aliceNumber).shows(t, http.StatusTooManyRequests, "too many requests")
 	b.submit("start", "method", "qr").shows(t, http.StatusOK, "qr.png")
 
-	o.skip(pageLifetime)
+	o.skip(missedLifetime)
 	shop.claims(shop.signIn(alice, aliceNumber, "openid"))
 }
 

@@ -199,7 +199,10 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 		return p.moveOn(w, r, s)
 	}
 	method, typed := r.PostFormValue("method"), r.PostFormValue("phone")
-	number := p.cfg.Phones.e164(typed)
+	var number string
+	if method == methodPhone || method == methodLink { // Only these count against a number, so only they can use its pass.
+		number = p.cfg.Phones.e164(typed)
+	}
 	refuse := func(status int, problem string) error {
 		return p.showMethods(w, r, s, status, entry{method == methodLink, typed, problem})
 	}
@@ -241,17 +244,15 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 	return nil
 }
 
-// askFromBrowser is askPerson for a browser's request. It uses the allowance of known browsers first, if it may.
-func (p *Provider) askFromBrowser(r *http.Request, s *session, method, number string, offered []string) error {
+// askFromBrowser is askPerson for a browser's request. It uses the first allowance that has room.
+func (p *Provider) askFromBrowser(r *http.Request, s *session, method, number string, offered []string) (err error) {
 	s.language = p.pages.Language(r)
-	if (method == methodPhone || method == methodLink) && matches(digest(p.knownMark(number)), cookie(r, p.siteCookie(knownCookie))) {
-		s.sender = knownSender
-		if err := p.askPerson(r.Context(), s, method, number, offered); !is(err, reason.LoginFlood) {
-			return err
+	for _, s.sender = range p.sendersOf(r, number) {
+		if err = p.askPerson(r.Context(), s, method, number, offered); !is(err, reason.LoginFlood) {
+			break
 		}
 	}
-	s.sender = p.senderOf(r)
-	return p.askPerson(r.Context(), s, method, number, offered)
+	return err
 }
 
 // showConsent shows the consent screen. It comes before the signature, which must cover the person's choice.
@@ -261,7 +262,7 @@ func (p *Provider) showConsent(w http.ResponseWriter, r *http.Request, s *sessio
 		return err
 	}
 	page := consentPage(r, s, frame)
-	page.Method, page.Phone = method, number
+	page.Method, page.Phone, page.Pass = method, number, r.PostFormValue("pass")
 	p.pages.Render(w, r, http.StatusOK, page)
 	return nil
 }

@@ -29,6 +29,7 @@ const (
 	marksCookie   = "apps"    // a mark for each of the last maxMarks consents that were approved in this browser
 	bindingCookie = "browser" // a random value that ties logins to this browser; see Provider.bind
 	knownCookie   = "known"   // see Provider.knownMark
+	passCookie    = "pass"    // from an onboarding link; see senders.go
 	accountCookie = "account" // the secret of a visit to the account page
 )
 

@@ -116,8 +116,9 @@ func (s *systems) answers(f func(http.ResponseWriter, *http.Request, []byte)) {
 // signsWith makes the SIM platform sign every request with a card.
 func (s *systems) signsWith(card crypto.Signer) {
 	s.answers(func(w http.ResponseWriter, r *http.Request, body []byte) {
-		signature := must(card.Sign(rand.Reader, unmarshal[callout.SignRequest](body).Hash, crypto.SHA256))
-		says(callout.SignAnswer{Result: callout.Signed, Signature: signature})(w, r, body)
+		request := unmarshal[callout.SignRequest](body)
+		signature := must(card.Sign(rand.Reader, request.Hash, crypto.SHA256))
+		says(callout.SignAnswer{Result: callout.Signed, Signature: signature, Code: request.Code})(w, r, body)
 	})
 }
 

@@ -57,6 +57,7 @@ type SignIn struct {
 type Consent struct {
 	Login
 	Method, Phone string // from the previous page
+	Pass          string // likewise
 	Purpose       string // a dpv: scope, or empty
 	Offline       bool   // the app asks for offline access
 	Claims        []Claim

@@ -95,7 +95,7 @@ func (p *Platform) sign(operator string, r callout.SignRequest) any {
 	if err != nil {
 		return callout.SignAnswer{Result: callout.Unreachable}
 	}
-	return callout.SignAnswer{Result: callout.Signed, Signature: signature}
+	return callout.SignAnswer{Result: callout.Signed, Signature: signature, Code: r.Code}
 }
 
 // Connect points a service at the platform, except where its configuration names a system already.

@@ -1,0 +1,94 @@
+package oidc
+
+// This file names the sender of a request, against whose part of a number's allowance the request counts.
+//
+// Strangers can use up the part that all unknown browsers share. But each of their requests takes a pass to the phone,
+// and a browser that shows the pass has a part of its own. Whenever the shared part is full, the number's owner has
+// therefore received a pass within the last ten minutes.
+
+import (
+	"encoding/base32"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/share"
+)
+
+// Senders, and the starts of their names.
+const (
+	addressPrefix = "address:" // any browser, by its address
+	knownPrefix   = "known:"   // the browsers in which one person has signed in with the number
+	passSender    = "pass"     // the browsers that show the number's pass
+	cibaPrefix    = "ciba:"    // an app that names only a number
+	appPrefix     = "app:"     // an app that shows a matching code or has an operator token, or the account page
+)
+
+// passPeriod is how often a number's pass changes. The previous one still works.
+const passPeriod = time.Hour
+
+func (s *session) anonymous() bool { return strings.HasPrefix(s.sender, addressPrefix) }
+
+// unsolicited reports whether one tap approves a request that the person may not have caused.
+func (s *session) unsolicited() bool { return strings.HasPrefix(s.sender, cibaPrefix) }
+
+// party names who caused a request, for the limits that all numbers share.
+func (s *session) party() string {
+	if s.anonymous() || s.Flow == flowCIBA {
+		return s.sender
+	}
+	return s.target
+}
+
+// senderOf returns the name under which a browser's requests count. The database does not get the address itself.
+func (p *Provider) senderOf(r *http.Request) string {
+	return addressPrefix + keyedHash(p.targetKey, share.Client(r.RemoteAddr))
+}
+
+// sendersOf returns the senders as which a browser may ask a number, best first. It reads no record, so that the
+// response is the same for all numbers.
+func (p *Provider) sendersOf(r *http.Request, number string) (senders []string) {
+	known := cookie(r, p.siteCookie(knownCookie))
+	if owner, _, _ := strings.Cut(known, "."); owner != "" && matches(digest(p.knownMark(number, owner)), known) {
+		senders = append(senders, knownPrefix+owner)
+	}
+	typed := strings.ToUpper(strings.Join(strings.Fields(r.PostFormValue("pass")), ""))
+	for _, shown := range []string{typed, cookie(r, p.siteCookie(passCookie))} {
+		if now := p.cfg.Now(); shown != "" &&
+			(matches(digest(p.pass(number, now)), shown) || matches(digest(p.pass(number, now.Add(-passPeriod))), shown)) {
+			senders = append(senders, passSender)
+		}
+	}
+	return append(senders, p.senderOf(r))
+}
+
+// pass returns a number's pass at a time: ten letters and digits. It authenticates nobody, and only selects an allowance.
+func (p *Provider) pass(number string, at time.Time) string {
+	const alphabet = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789" // without the characters that people confuse
+	mac := p.target("pass " + number + " " + at.UTC().Truncate(passPeriod).Format(time.RFC3339))
+	return base32.NewEncoding(alphabet).EncodeToString(digest(mac))[:10]
+}
+
+// passFor returns the pass that a request takes to the phone, or "".
+func (p *Provider) passFor(s *session, number string) string {
+	if !s.anonymous() {
+		return ""
+	}
+	return p.pass(number, s.AskedAt)
+}
+
+// knownMark returns the cookie of a browser in which a number has signed in. The owner stands for the person, so that a
+// number's former owner cannot use up the part of the next one.
+func (p *Provider) knownMark(number, owner string) string {
+	return owner + "." + p.target("known "+number+" "+owner)
+}
+
+// rememberNumber gives that cookie to a browser whose request to a number has been approved.
+func (p *Provider) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
+	if s.State != stateApproved || s.Method != methodPhone {
+		return
+	}
+	if who, err := p.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
+		p.setCookie(w, p.siteCookie(knownCookie), p.knownMark(who.Phone, p.target("owner " + who.DID)[:22]), "/", 365*24*time.Hour)
+	}
+}
