@@ -46,6 +46,10 @@ type Config struct {
 	// then reported as revoked until it is published.
 	ExtendedRevoke bool
 
+	// NoUnknown makes the responder answer unauthorized for a certificate that Source does not know, as a responder
+	// without authoritative records does (RFC 5019 section 2.2.3). It then never signs that a certificate is absent.
+	NoUnknown bool
+
 	// ArchiveCutoff is the time since which statuses are retained, including those of expired certificates. It is
 	// normally the time of the log's first block. If set, it is included in every response about a published
 	// certificate (RFC 6960 section 4.4.4).

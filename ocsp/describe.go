@@ -14,6 +14,9 @@ import (
 // a request. It looks for the certificate's issuer among the registered CAs.
 func (r *Responder) DescribeStatus(ctx context.Context, certificate []byte) (string, error) {
 	description, err := r.describe(ctx, certificate)
+	if description == unknownWord && r.cfg.NoUnknown {
+		err = errNoAuthority
+	}
 	if status := statusOf(err); status != successful && status != internalError {
 		return status.String(), nil
 	}

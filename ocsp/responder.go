@@ -327,6 +327,9 @@ func (r *Responder) singleOf(remote string, id *CertID, standing Standing, m sna
 	if standing.Known {
 		return r.publishedAnswer(id, &standing, m.fresh), nil
 	}
+	if r.cfg.NoUnknown {
+		return singleResponse{}, errNoAuthority
+	}
 	if !r.unknowns.take(remote, m.now) {
 		return singleResponse{}, errFlood
 	}

@@ -48,7 +48,7 @@ policies, next to the configuration file, and leave your file unchanged. If you 
 they use that.`,
 		Example:     "  quorate context add prod --node https://ca-a.example,https://ca-b.example --policy policy",
 		Args:        Args(cobra.ExactArgs(1)),
-		Annotations: map[string]string{ignoresContext: "true"},
+		Annotations: map[string]string{IgnoresContext: "true"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if !ledger.ValidName(name) {

@@ -19,8 +19,8 @@ const (
 	serviceHelp = "admin file of the operator's service, from quorate serve init or serve admin add"
 )
 
-// ignoresContext is the annotation of a command that takes no defaults from a saved context.
-const ignoresContext = "ignores-context"
+// IgnoresContext is the annotation of a command that takes no defaults from a saved context.
+const IgnoresContext = "ignores-context"
 
 // variableFor returns the environment variable that supplies the default of a flag in every command, or "".
 func variableFor(flag string) string {
@@ -117,7 +117,7 @@ func describeDefaults(cmd *cobra.Command) {
 			hasDefaults = true
 		}
 	})
-	if hasDefaults && cmd.Annotations[ignoresContext] == "" {
+	if hasDefaults && cmd.Annotations[IgnoresContext] == "" {
 		cmd.Flags().String("context", "", "saved context to use instead of the current one (see quorate context)")
 		_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // It fails only if the flag is missing.
 	}

@@ -205,7 +205,7 @@ func restoreChannel(ctx context.Context, c *server.Config, name string, s *sourc
 		return target + " already exists", nil
 	}
 	if name == c.Set.Channel {
-		return "", Channel{Genesis: c.GenesisBlock, Data: c.Data}.restore(ctx, s)
+		return "", Channel{Genesis: c.GenesisBlock, Data: c.Data, replica: c.Replica != nil}.restore(ctx, s)
 	}
 	// The node starts every channel that it finds, so the directory must appear complete.
 	scratch := target + bootstrap.RecoveringSuffix
@@ -223,7 +223,7 @@ func restoreChannel(ctx context.Context, c *server.Config, name string, s *sourc
 	return "", errors.Join(rename(scratch, target), durable.SyncDir(filepath.Dir(c.Channels)))
 }
 
-// restore creates c.Data from a source, and marks it for recovery from the peers.
+// restore creates c.Data from a source, and marks a member's for recovery from the peers.
 func (c Channel) restore(ctx context.Context, s *source) error {
 	defer os.RemoveAll(c.scratch())
 	r, err := c.rebuild(ctx, s, true)

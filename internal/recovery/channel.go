@@ -32,6 +32,7 @@ type Channel struct {
 	Data    string // the node's data directory; it need not exist
 
 	settings string // the directory of a further channel; empty for the main channel
+	replica  bool
 }
 
 // Channels returns a member's main channel, followed by the further channels that it has a directory for.
@@ -78,5 +79,8 @@ func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Reb
 		return nil, err
 	}
 	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
+	if c.replica {
+		cfg.Rejoin, cfg.Replica = false, &node.ReplicaConfig{}
+	}
 	return node.Rebuild(ctx, cfg, s.note, s.bundles)
 }

@@ -52,8 +52,9 @@ type Channel struct {
 	lastHealthAt time.Time
 	failingKey   string // the file of the key that failed the last check
 
-	keys *nodeKeys // set before the node starts
-	log  *slog.Logger
+	replica *replica  // nil at a member
+	keys    *nodeKeys // set before the node starts
+	log     *slog.Logger
 }
 
 // healthCacheTime is how long a health report is cached. Each report needs a turn of the node's main loop and two signature
@@ -142,6 +143,9 @@ func (c *Channel) health(ctx context.Context) (wire.Health, error) {
 		return c.lastHealth, nil
 	}
 	h, err := n.Health(ctx)
+	if c.replica != nil {
+		c.replica.addHealth(&h)
+	}
 	if s != nil { // A starting node has no checkpoint yet, but the rest of its report is valid.
 		h.Channel, h.Origin = none.Channel, none.Origin
 		h, err = s.health(h), nil
@@ -172,6 +176,10 @@ func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger)
 	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log, Executions: &m.executions,
 		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block, MLDSAKeys: []crypto.Signer{m.cfg.Keys.mldsa, m.cfg.Keys.more.mldsa},
 		More: []node.MemberKeys{{Log: m.cfg.Keys.more.Log, Cosigning: m.cfg.Keys.more.Cosigning, Block: m.cfg.Keys.more.Block}}}
+	if r := c.replica; r != nil {
+		nc = node.Config{FS: nc.FS, Dir: nc.Dir, Genesis: nc.Genesis, Now: nc.Now, Log: log,
+			Replica: &node.ReplicaConfig{Trust: r.policy.Client(), Follow: r.follow}}
+	}
 	if m.port != nil {
 		var more []crypto.Signer
 		if m.cfg.Keys.more.tls != nil {

@@ -31,7 +31,10 @@ type Config struct {
 	daemon.Settings
 
 	// Member is this member's name. Only one node may run under a name at a time.
-	Member string `json:"member"`
+	Member string `json:"member,omitempty"`
+
+	// Replica makes the node a replica. It then has no member, peers or further channels, and only responder.key in Keys.
+	Replica *ReplicaConfig `json:"replica,omitempty"`
 
 	// Genesis is the path of the signed genesis block. It determines the consortium, so pin it with Channel.
 	Genesis string `json:"genesis"`
@@ -96,6 +99,15 @@ type Config struct {
 	hosts        []string
 }
 
+// ReadMemberConfig is like [ReadConfig], but refuses a replica's configuration.
+func ReadMemberConfig(path string) (*Config, error) {
+	c, err := ReadConfig(path)
+	if err == nil && c.Replica != nil {
+		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; see docs/guides/replica.md", path))
+	}
+	return c, err
+}
+
 // ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
 func ReadConfig(path string) (*Config, error) {
 	c := new(Config)
@@ -117,12 +129,17 @@ func (c *Config) Check() error {
 		*f.value = filepath.Clean(c.Path(*f.value))
 	}
 	c.Channels, c.Log = c.Path(c.Channels), cmp.Or(c.Log, "warn")
-	for _, f := range []struct {
+	type setting struct {
 		name  string
 		check func() error
-	}{{"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"member", c.checkMember}, {"data", c.checkData},
-		{"keys", c.checkKeys}, {"listen", func() error { return daemon.CheckAddress(c.Listen) }}, {"listen_peers", c.checkListenPeers},
-		{"peers", c.checkPeers}, {"followers_per_address", c.checkFollowers}, {"ocsp", func() error { return c.OCSP.check(c.Dir) }}} {
+	}
+	role := []setting{{"member", c.checkMember}, {"keys", c.checkKeys}, {"listen_peers", c.checkListenPeers}, {"peers", c.checkPeers}}
+	if c.Replica != nil {
+		role = []setting{{"replica", c.checkReplica}}
+	}
+	for _, f := range slices.Concat([]setting{{"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"data", c.checkData}}, role,
+		[]setting{{"listen", func() error { return daemon.CheckAddress(c.Listen) }}, {"followers_per_address", c.checkFollowers},
+			{"ocsp", func() error { return c.OCSP.check(c.Dir) }}}) {
 		if err := f.check(); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
@@ -180,19 +197,20 @@ func (c *Config) checkKeys() (err error) {
 	for _, purpose := range nodePurposes {
 		now, next := bootstrap.KeyFiles(c.Keys, purpose)
 		for _, path := range []string{now, next} {
-			info, err := os.Stat(path)
-			if path == next && errors.Is(err, os.ErrNotExist) {
-				continue
-			}
-			if err != nil {
+			if err := checkKeyMode(path); err != nil && (path == now || !errors.Is(err, os.ErrNotExist)) {
 				return err
-			}
-			if mode := info.Mode(); !mode.IsRegular() || mode.Perm() != 0o600 {
-				return fmt.Errorf("%s has mode %v; it must be a regular file with mode 0600", filepath.Base(path), mode)
 			}
 		}
 	}
 	c.keys, err = ReadKeys(c.Keys)
+	return err
+}
+
+func checkKeyMode(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && (!info.Mode().IsRegular() || info.Mode().Perm() != 0o600) {
+		return fmt.Errorf("%s has mode %v; it must be a regular file with mode 0600", filepath.Base(path), info.Mode())
+	}
 	return err
 }
 
@@ -215,6 +233,9 @@ func (c *Config) CheckGenesisKeys() error {
 	}
 	return nil
 }
+
+// Name returns the member's name, or "replica".
+func (c *Config) Name() string { return cmp.Or(c.Member, replicaName) }
 
 // SoleMember reports whether the consortium was created with only one member.
 func (c *Config) SoleMember() bool { return len(c.Set.Members) == 1 }
@@ -275,7 +296,7 @@ func (c *Config) certificate(now time.Time, key crypto.Signer) ([]byte, error) {
 	if cert != nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) && cert.NotAfter.After(now.Add(bootstrap.ResponderRenew)) && !cert.NotBefore.After(now) {
 		return cert.Raw, nil
 	}
-	der, err := bootstrap.ResponderCertificate(key, c.Member, now)
+	der, err := bootstrap.ResponderCertificate(key, c.Name(), now)
 	if err != nil {
 		return nil, fmt.Errorf("responder: %w", err)
 	}
@@ -325,9 +346,13 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	if err != nil {
 		return cfg, input.Usage(err)
 	}
-	cfg = MemberConfig{Name: c.Member, Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
+	cfg = MemberConfig{Name: c.Name(), Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
 		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
 		MainNodes: c.mainNodes, hosts: c.hosts, Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
+	if c.Replica != nil {
+		cfg.replica, err = c.openReplica(cfg.Log)
+		return cfg, err
+	}
 	if !c.SoleMember() {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

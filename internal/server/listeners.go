@@ -192,7 +192,7 @@ func (f *listener) rebuildRoutes() error {
 		}
 		from = append(from, ocspChannel{c.Name, n, c.Data})
 		out = append(out, route{"/v1/" + c.Name, h}, route{"/log/" + c.Name, h}, route{console.Prefix + "/" + c.Name, f.console(c, n)})
-		if c == f.m.first {
+		if c == f.m.first && (c.replica == nil || c.founding.Main == nil) { // DIDs are on the main channel.
 			resolver := did.NewHandler(did.Config{Ledger: n, Now: f.m.cfg.Now, Logger: f.m.cfg.Log})
 			out = append(out, route{did.Prefix, limitConcurrency(maxResolutions, resolver)})
 		}
@@ -222,14 +222,16 @@ func (f *listener) rebuildRoutes() error {
 }
 
 // api returns the HTTP API of one channel.
-func (f *listener) api(c *Channel, n *node.Node) (http.Handler, error) {
-	signer, err := absenceSigner(f.m.cfg, c.currentRow())
-	if err != nil {
+func (f *listener) api(c *Channel, n *node.Node) (_ http.Handler, err error) {
+	cfg := api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, PostQuantum: n, Settler: n,
+		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
+		Stopping: f.m.Daemon.Stopping().Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}
+	if r := c.replica; r != nil {
+		cfg.Submit, cfg.Accuser, cfg.Settler, cfg.PostQuantum = r, r, r, nil
+	} else if cfg.AbsenceSigner, err = absenceSigner(f.m.cfg, c.currentRow()); err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, PostQuantum: n, AbsenceSigner: signer, Settler: n,
-		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
-		Stopping: f.m.Daemon.Stopping().Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}), nil
+	return api.New(cfg), nil
 }
 
 // ocspStatus returns the OCSP status that this address gives for a certificate.
@@ -251,6 +253,9 @@ func (fs *listeners) stop() error {
 
 // withResponderKey returns a copy of cfg whose responder key matches the member's entry in a member set.
 func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, error) {
+	if cfg.replica != nil {
+		return cfg, nil
+	}
 	key, err := cfg.Keys.ResponderIn(row)
 	if err != nil {
 		return cfg, input.Usage(fmt.Errorf("keys: %w", err))

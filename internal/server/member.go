@@ -100,8 +100,12 @@ func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
 	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
 }
 
-// check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign.
+// check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign. A replica
+// has no entry.
 func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
+	if row == nil {
+		return bootstrap.MemberKeys[ledger.KeyResponder], keystore.Check(k.Responder)
+	}
 	for _, keys := range []*nodeKeys{k, k.more} {
 		for purpose, key := range []crypto.Signer{ledger.KeyLog: keys.Log, ledger.KeyCosigning: keys.Cosigning, ledger.KeyBlock: keys.Block,
 			ledger.KeyTLS: keys.tls, ledger.KeyResponder: keys.Responder} {
@@ -137,13 +141,14 @@ type MemberConfig struct {
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
 	MainNodes   []ledger.Reader   // for a private channel: the nodes of the main channel
 	hosts       []string          // for a private channel: see Config.URLs
+	replica     *replica          // nil for a member
 	logWaiting  bool              // log the members that the node is waiting for
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger
 }
 
-// A Member is a running member, with a node for each of its channels and the HTTP servers for clients.
+// A Member is a running member or replica, with a node for each of its channels and the HTTP servers for clients.
 type Member struct {
 	cfg       MemberConfig
 	Name      string
@@ -167,13 +172,18 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	first.Data = cfg.Data
+	first.Data, first.replica = cfg.Data, cfg.replica
 	m := &Member{cfg: cfg, Name: cfg.Name, first: first, gate: newGate(first, cfg)}
 	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers), pages: share.NewDividedSlots(maxConsolePages, 4)}
 	if m.Daemon, err = daemon.New(cfg.Settings, daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: health(m.Listeners.channels)}); err != nil {
 		return nil, err
 	}
 	m.monitor()
+	if r := cfg.replica; r != nil {
+		m.Listeners.capacity.LimitForwarding(r.forwards)
+		r.policy.Monitor(m.Daemon)
+		m.Daemon.Go(r.policy.Run)
+	}
 	m.Daemon.Start()
 	if cfg.Peers != nil {
 		m.port = peer.NewPort(cfg.Now, cfg.Log)
@@ -210,8 +220,13 @@ func (m *Member) closePort() error {
 }
 
 // serve starts to serve the main channel at the member's own address.
-func (m *Member) serve(ctx context.Context) error {
-	row, err := awaitRow(ctx, m.Node, m.Name)
+func (m *Member) serve(ctx context.Context) (err error) {
+	var row *ledger.Member
+	if r := m.cfg.replica; r != nil {
+		r.Node, err = m.Node, m.cfg.Keys.checkNotMembers(ctx, m.Node)
+	} else {
+		row, err = awaitRow(ctx, m.Node, m.Name)
+	}
 	if err != nil {
 		return err
 	}
@@ -219,7 +234,9 @@ func (m *Member) serve(ctx context.Context) error {
 	if err := m.Listeners.updateRoutes(m.first); err != nil {
 		return err
 	}
-	go m.followResponderKey(m.Daemon.Stopping(), m.first, m.Node)
+	if row != nil {
+		go m.followResponderKey(m.Daemon.Stopping(), m.first, m.Node)
+	}
 	if m.first.Private() {
 		m.Daemon.Go(func(ctx context.Context) { m.relayProofs(ctx, m.first, m.cfg.MainNodes...) })
 	}
@@ -318,7 +335,7 @@ func ExplainOpen(err error) error {
 	switch {
 	case errors.Is(err, node.ErrNotInitialised):
 		return input.Usage(fmt.Errorf("data: %w; run quorate init if this member has never run, or quorate recover if it lost its data", err))
-	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform):
+	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform), errors.Is(err, node.ErrMemberData):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
 		return input.Usage(fmt.Errorf("data: %w; run quorate fsck for details, and see docs/guides/member/operations.md to recover", err))

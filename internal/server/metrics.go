@@ -25,6 +25,7 @@ type healthMetrics struct {
 	info     *prometheus.Desc
 	halt     *prometheus.Desc
 	age      *prometheus.Desc
+	lag      *prometheus.Desc
 	submits  *prometheus.Desc
 	gauges   []healthGauge
 }
@@ -44,6 +45,7 @@ func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthM
 		info:     desc("info", "Always 1. The labels identify the member and its ordering engine.", "member", "origin", "engine", "tolerates"),
 		halt:     desc("halted_transaction", "Always 1, and present only while the node is halted. The labels say where it crashed.", "height", "transaction"),
 		age:      desc("cosignature_age_seconds", "Age of a member's newest cosignature, or this node's uptime if it has received none.", "member"),
+		lag:      desc("replica_lag_seconds", "Age of the newest checkpoint that a replica serves, by its cosignatures."),
 		submits:  desc("submissions_total", "Transactions submitted to this node, by outcome.", "outcome"),
 	}
 	add := func(name, help string, value func(wire.Health) float64) {
@@ -98,6 +100,7 @@ func (m *healthMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.info
 	ch <- m.halt
 	ch <- m.age
+	ch <- m.lag
 	ch <- m.submits
 	for _, g := range m.gauges {
 		ch <- g.desc
@@ -129,6 +132,10 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	}
 	if h.Halted != nil {
 		gauge(m.halt, 1, strconv.FormatUint(h.Halted.Height, 10), h.Halted.Transaction)
+	}
+	if h.Replica != nil {
+		gauge(m.lag, m.now().Sub(h.Freshness).Seconds())
+		h.Cosigned = nil // A replica cannot tell a member's lag from its own.
 	}
 	for member, at := range h.Cosigned {
 		gauge(m.age, m.now().Sub(at).Seconds(), member)

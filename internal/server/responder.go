@@ -241,7 +241,7 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	}
 	made, err := ocsp.New(ocsp.Config{Source: ocsp.MultiSource(sources...), Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
 		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked", ArchiveCutoff: r.founded, UnknownRate: r.cfg.ocsp.UnknownRate, Answers: r.cfg.ocsp.Answers,
-		Staleness: r.cfg.ocsp.staleness, Prefix: OCSPPrefix, Now: r.now, Answered: r.answered, Log: r.cfg.Log})
+		NoUnknown: r.cfg.replica != nil, Staleness: r.cfg.ocsp.staleness, Prefix: OCSPPrefix, Now: r.now, Answered: r.answered, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}

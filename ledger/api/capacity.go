@@ -62,3 +62,21 @@ func NewCapacity(followers int) *Capacity {
 		followers: share.NewSlots(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }
+
+// ClientSubmissions is the number of submissions that one client may have in progress at a member's node.
+const ClientSubmissions = maxBodies / 4
+
+// forwardPace is the shortest time for which a forwarded request holds its slot. A replica then stays below the rate of
+// 5,000 requests a second that a node allows one client.
+const forwardPace = 50 * time.Millisecond
+
+// LimitForwarding adapts c to a replica, which is one client of the nodes that it forwards to. The replica's slots are
+// together no more than its share there, where it may have the given number of submissions. One of its own clients may
+// have a quarter.
+func (c *Capacity) LimitForwarding(submissions int) {
+	of := func(atMember int) *share.Slots {
+		total := max(1, atMember*submissions/maxBodies)
+		return share.NewSlots(total, max(1, total/4)).WithEviction(evictAfter, slotWait).WithPace(forwardPace)
+	}
+	c.bodies, c.urgent, c.evidence = of(maxBodies), of(maxUrgent), of(maxEvidence)
+}

@@ -86,7 +86,7 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 			absent = append(absent, n)
 		}
 	}
-	if len(absent) > 0 {
+	if len(absent) > 0 && a.cfg.AbsenceSigner.Key != nil {
 		out.Epoch = string(epoch)
 		if out.Absence, err = a.signAbsence(epoch, absent); err != nil {
 			return err

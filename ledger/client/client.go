@@ -262,6 +262,18 @@ func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, 
 	return parseResult(raw)
 }
 
+// Forward is like [Client.Submit], but passes the result to check, which may correct it. It tries the next node if a
+// node refuses the submission or check fails.
+func (c *Client) Forward(ctx context.Context, submission []byte, check func(*ledger.Result) error) (ledger.Result, error) {
+	return withFailover(c, func() (ledger.Result, error) {
+		res, err := c.Submit(ctx, submission)
+		if err == nil {
+			err = check(&res)
+		}
+		return res, err
+	})
+}
+
 // Judge returns the verdicts that a submission would get now, without recording it. The submission must be signed with
 // [ledger.ForDryRun]. The verdicts are unverified.
 func (c *Client) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {

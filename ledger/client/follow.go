@@ -22,6 +22,9 @@ import (
 //
 // A Follower keeps only one page of events and the tree's right edge in memory. It is not safe for concurrent use.
 type Follower struct {
+	// EntriesOnly makes Next fill in only the fields Leaf and Entry of each event, which is much cheaper.
+	EntriesOnly bool
+
 	c      *Client
 	edge   tlog.Frontier
 	origin string // of the newest checkpoint; initially the trust policy's
@@ -34,6 +37,7 @@ type Followed struct {
 	Size   uint64       // tree size of the checkpoint, which may extend beyond Events
 	Log    uint64       // number of the checkpoint's log
 	AsOf   time.Time    // freshness of the checkpoint: the (f+1)-th latest cosignature time
+	Note   []byte       // the checkpoint, with its cosignatures
 	// LastBlock is the tree that ends with the last block that ends among Events. Its Size is 0 if none does.
 	LastBlock tlog.Checkpoint
 }
@@ -144,24 +148,27 @@ type feedPage struct {
 	wire.Proven
 }
 
-func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) error {
+func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) (err error) {
 	edge := f.edge.Clone()
 	if page.From != edge.Size() {
 		return untrusted("asked for events from entry %d, got some from entry %d", edge.Size(), page.From)
 	}
 	var lastBlock *tlog.Frontier
 	for _, reported := range page.Events {
-		event, err := wire.Describe(edge.Size(), reported.Entry)
-		if err != nil {
-			return untrusted("%v", err)
+		event := wire.Event{Leaf: edge.Size(), Entry: reported.Entry}
+		if !f.EntriesOnly {
+			if event, err = wire.Describe(edge.Size(), reported.Entry); err != nil {
+				return untrusted("%v", err)
+			}
 		}
 		edge.Append(tlog.LeafHash(reported.Entry))
 		out.Events = append(out.Events, event)
-		if event.Epoch != nil {
+		if ledger.IsEpoch(reported.Entry) {
 			lastBlock = new(edge.Clone())
 		}
 	}
-	v, err := f.c.Following(ctx).Verify([]byte(page.Checkpoint))
+	out.Note = []byte(page.Checkpoint)
+	v, err := f.c.Following(ctx).Verify(out.Note)
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ type Batch struct {
 	End    tlog.Checkpoint // the tree that ends with the batch
 	AsOf   time.Time       // when a quorum attested the checkpoint that proves the batch
 	Latest bool            // that checkpoint ends with the batch, so the sink is complete as of AsOf
+	Note   []byte          // that checkpoint, with its cosignatures
 }
 
 // Config configures a [Follower]. Client and Sink are required.
@@ -59,6 +60,8 @@ type Config struct {
 	// Pause is how long Run rests at the end of the log, so that it reads a busy log in pages. It does not delay Await.
 	// The default is 20 milliseconds.
 	Pause time.Duration
+	// EntriesOnly makes the follower fill in only the fields Leaf and Entry of each event, which is much cheaper.
+	EntriesOnly bool
 	// Log receives the first failure of a series, and the recovery. It may be nil.
 	Log *slog.Logger
 	// Reset tells a person how to empty the sink, as in "delete /var/lib/mirror". It is part of an [ErrAbandoned].
@@ -80,11 +83,12 @@ type State struct {
 type Follower struct {
 	cfg Config
 
-	reading   chan struct{}    // holds a token while a goroutine reads the log; it guards the next five fields
+	reading   chan struct{}    // holds a token while a goroutine reads the log; it guards the next six fields
 	at        tlog.Checkpoint  // the sink's position
 	feed      *client.Follower // positioned after tail, or nil
 	tail      []wire.Event     // verified entries of a block whose end has not arrived yet
 	latest    bool             // the last page reached the end of the log
+	refusals  uint8            // batches that the sink has refused since it was complete; each skips one node
 	turnBegan time.Time
 
 	mu       sync.Mutex
@@ -264,6 +268,7 @@ func (f *Follower) readPage(ctx context.Context, r request) (outcome, error) {
 	}
 	if err := f.deliver(ctx, page); err != nil {
 		f.feed = nil // It has passed entries that may not be stored.
+		f.refusals++
 		return outcome{}, err
 	}
 	return outcome{latest: f.feed.Known().Size == page.Size, waited: r.wait > 0 && len(page.Events) == 0}, nil
@@ -281,15 +286,21 @@ func (f *Follower) resume(ctx context.Context) error {
 		root = &at.Root
 	}
 	f.at, f.tail = at, nil
-	f.feed, err = f.cfg.Client.Follow(ctx, at.Size, root)
-	return err
+	if f.feed, err = f.cfg.Client.Follow(ctx, at.Size, root); err != nil {
+		return err
+	}
+	f.feed.EntriesOnly = f.cfg.EntriesOnly
+	for range f.refusals {
+		f.feed.NextNode()
+	}
+	return nil
 }
 
 // deliver passes the blocks that a page completes to the sink.
 func (f *Follower) deliver(ctx context.Context, page *client.Followed) error {
 	f.tail = append(f.tail, page.Events...)
 	known := f.feed.Known()
-	b := &Batch{End: page.LastBlock, AsOf: page.AsOf, Latest: known.Size == page.Size}
+	b := &Batch{End: page.LastBlock, AsOf: page.AsOf, Latest: known.Size == page.Size, Note: page.Note}
 	if b.Latest {
 		b.End = known
 	} else if b.End.Size == 0 {
@@ -302,7 +313,7 @@ func (f *Follower) deliver(ctx context.Context, page *client.Followed) error {
 	}
 	var asOf time.Time
 	if b.Latest {
-		asOf = b.AsOf
+		asOf, f.refusals = b.AsOf, 0
 	}
 	f.at = b.End
 	f.advance(b.End.Size, asOf)

@@ -30,7 +30,8 @@ func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declarat
 	return state.Declaration(v.state, snapshot{ctx, v}, name, n.facts)
 }
 
-// tryCalls performs the dry run of a transaction with a work limit. It runs on the final state.
+// tryCalls performs the dry run of a transaction with a work limit, and every dry run at a replica. It runs on the final
+// state.
 func (n *Node) tryCalls(ctx context.Context, tx *ledger.Parsed) (verdicts []ledger.Verdict, err error) {
 	err = n.besideLoop(ctx, n.facts.dryRuns, func(s snapshot) (err error) {
 		verdicts, err = state.Try(s.state.On(s), tx, n.now(s.state), n.facts)
@@ -53,6 +54,9 @@ func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snaps
 		return err
 	}
 	defer v.release()
+	if no := n.checkCurrent(v.head); no != nil { // The results do not say how old they are.
+		return no
+	}
 	n.cfg.Executions.mu.RLock()
 	defer n.cfg.Executions.mu.RUnlock()
 	return f(snapshot{ctx, v})

@@ -18,6 +18,9 @@ const busyFor = 2 * time.Second
 
 // Health returns the node's current state. It returns even if the disk hangs.
 func (n *Node) Health(ctx context.Context) (wire.Health, error) {
+	if n.cfg.Replica != nil {
+		return n.replicaHealth(ctx)
+	}
 	soon, cancel := context.WithTimeout(ctx, busyFor)
 	defer cancel()
 	h, err := onLoop(soon, n, func() (wire.Health, error) {

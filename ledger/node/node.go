@@ -42,6 +42,9 @@ type Config struct {
 	Genesis []byte // the signed genesis block
 	Member  string // this member's name
 
+	// Replica is nil for a member. A replica needs no name, keys or network.
+	Replica *ReplicaConfig
+
 	// These three are Ed25519 keys. If one fails, the node waits for it, as it waits for a disk that hangs.
 	LogKey       crypto.Signer // signs checkpoints under the origin's name
 	CosigningKey crypto.Signer // cosigns checkpoints

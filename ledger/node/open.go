@@ -108,6 +108,9 @@ func (n *Node) openDirectory() (*state.State, *layout.Final, error) {
 }
 
 func (n *Node) open(ctx context.Context) error {
+	if n.cfg.Replica != nil {
+		return n.openReplica()
+	}
 	st, f, err := n.openDirectory()
 	if err != nil {
 		return err

@@ -34,7 +34,8 @@ const rebuildLayers = 64
 // entry bundles below it. Unlike [Restore], it validates every block again, and so learns which member set must have
 // cosigned the checkpoint. After an error, the caller must remove the directory.
 //
-// The directory has no signer memory. Either set cfg.Rejoin, or call [Rebuilt.Seal].
+// The directory has no signer memory. For a member, either set cfg.Rejoin, or call [Rebuilt.Seal]. If cfg.Replica is not
+// nil, Rebuild applies the blocks without validating them, and verifies the chain of member sets instead.
 func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileReader) (*Rebuilt, error) {
 	cp, _, err := tlog.ParseNote(note)
 	if err != nil {
@@ -75,6 +76,14 @@ func (r *Rebuilt) replay(ctx context.Context, src *source) error {
 
 // storeValid validates and stores the first blocks of leaves, which end with a block. It returns the other entries.
 func (r *Rebuilt) storeValid(src *source, leaves [][]byte) ([][]byte, error) {
+	if r.n.cfg.Replica != nil {
+		blocks, err := fold(r.final, leaves)
+		if err != nil {
+			return nil, err
+		}
+		r.final = blocks[len(blocks)-1].State
+		return nil, r.n.persist(blocks, leaves, src.final(r.final))
+	}
 	var blocks []*commit.Pending
 	st, done := r.final, 0
 	for done < len(leaves) && len(blocks) < rebuildLayers {
@@ -100,6 +109,9 @@ func (r *Rebuilt) finish(ctx context.Context, src *source) error {
 		return errors.New("the entries do not match the checkpoint")
 	}
 	_, err := verified(src.note, st)
+	if err == nil && n.cfg.Replica != nil {
+		_, err = verifyBy(n.members(), st.MemberLinks(1), src.note) // n.members is still the first set.
+	}
 	if err == nil {
 		src.note, err = stripForeignSignatures(src.note, st)
 	}

@@ -187,7 +187,7 @@ func (n *Node) Judge(ctx context.Context, submission []byte) ([]ledger.Verdict, 
 	if err != nil {
 		return nil, err
 	}
-	if tx.Tx.Work > 0 {
+	if tx.Tx.Work > 0 || n.cfg.Replica != nil {
 		return n.tryCalls(ctx, tx)
 	}
 	// Authenticate first, so that a stranger cannot make the node verify a thousand signatures. Then verify those

@@ -37,10 +37,17 @@ type Health struct {
 	OK        bool              `json:"ok"`
 
 	PostQuantum PostQuantumHealth `json:"post_quantum"`
+	Replica     *ReplicaHealth    `json:"replica,omitempty"` // nil for a member
 
 	// The code that starts the node sets these fields while the node is not yet ready.
 	Starting  bool     `json:"starting,omitempty"`
 	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
+}
+
+// ReplicaHealth is the part of [Health] that only a replica has.
+type ReplicaHealth struct {
+	Following bool `json:"following"` // the last attempt to read the log succeeded
+	Forwards  int  `json:"forwards"`  // transactions that the replica forwards at a time
 }
 
 // RecoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.

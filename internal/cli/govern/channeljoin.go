@@ -80,7 +80,7 @@ func findChannelDirectory(config, dir, name string) (*channelDirectory, error) {
 		if dir != "" || name != "" {
 			return nil, input.Usage(errors.New("give either --config, or --dir and --member"))
 		}
-		c, err := server.ReadConfig(config)
+		c, err := server.ReadMemberConfig(config)
 		if err != nil {
 			return nil, err
 		}

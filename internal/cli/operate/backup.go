@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/recovery"
+	"github.com/quorate-pki/quorate/internal/server"
 )
 
 func newBackup() *cobra.Command {
@@ -28,7 +29,7 @@ The backup has no private keys and no configuration file. See docs/guides/member
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := readConfig(config)
+		c, err := readConfig(config, server.ReadConfig)
 		if err != nil {
 			return err
 		}
@@ -63,13 +64,15 @@ may be another member's. Then start the node while a quorum of the others is run
 reported what its keys signed after the backup, and it fetches the newer entries from them.
 
 First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate recover plan.
-The only member of a channel is a quorum.`,
+The only member of a channel is a quorum.
+
+With a replica's configuration, the command creates the replica's data from a member's or a replica's backup.`,
 		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := readConfig(config)
+		c, err := readConfig(config, server.ReadConfig)
 		if err != nil {
 			return err
 		}
@@ -80,7 +83,7 @@ The only member of a channel is a quorum.`,
 		if err != nil && *asJSON {
 			return err
 		}
-		if err == nil && c.SoleMember() {
+		if err == nil && c.SoleMember() && c.Replica == nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. Run quorate recover plan before you start the node.")
 		}
 		return errors.Join(printCopied(cmd.OutOrStdout(), "restored", done, *asJSON), err)

@@ -240,6 +240,7 @@ func (f *DirectoryCheck) member(config string) error {
 	if err := f.data(c.Member, c.Data, ""); err != nil {
 		return err
 	}
+	f.Nodes[0] = c.Name()
 	if g := f.Sums[0].Genesis; g != nil && !bytes.Equal(g, c.GenesisBlock) {
 		f.differs(layout.Genesis, "differs from the genesis block in the configuration")
 	}

@@ -24,18 +24,20 @@ func newNode() *cobra.Command {
 	var initialise bool
 	cmd := &cobra.Command{
 		Use:   "node --config FILE [--init]",
-		Short: "Run one member's node until SIGINT or SIGTERM",
+		Short: "Run a member's node or a replica until SIGINT or SIGTERM",
 		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves clients. On its
 first start it waits for a quorum of members, and logs which ones it cannot reach.
 
 The data directory must exist. Create it once with --init or quorate init, or with quorate recover if it was lost.
 
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
-restart will not help.`,
+restart will not help.
+
+The same command runs a replica, which quorate init --replica creates.`,
 		Example: "  quorate node --config /etc/quorate/node.json",
 	}
 	cli.RunDaemon(cmd, server.ReadConfig, func(cmd *cobra.Command, c *server.Config) error {
-		if initialise {
+		if initialise && c.Replica == nil { // A replica creates its own data directory.
 			if entries, _ := os.ReadDir(c.Data); len(entries) > 0 {
 				return input.Usage(fmt.Errorf("%s already exists; start the node without --init", c.Data))
 			}
@@ -55,35 +57,63 @@ restart will not help.`,
 }
 
 func newInit() *cobra.Command {
-	var config string
+	var config, replica, policy, listen string
+	var nodes []string
 	cmd := &cobra.Command{
-		Use:   "init --config FILE",
-		Short: "Create the data directory of a member that has never run",
+		Use:   "init --config FILE | --replica DIR --node URL --policy FILE",
+		Short: "Create the data directory of a member that has never run, or a replica",
 		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The command prints
 the channel id and the SHA-256 of the genesis block. Compare both with the other members over a trusted channel.
 
-A member that has run before must remember what it signed. If its data is lost, use quorate recover instead.`,
-		Example: "  quorate init --config /etc/quorate/node.json",
-		Args:    cli.Args(cobra.NoArgs),
+A member that has run before must remember what it signed. If its data is lost, use quorate recover instead.
+
+With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A replica
+follows the log and serves it without being a member. See docs/guides/replica.md.`,
+		Example:     "  quorate init --config /etc/quorate/node.json\n  quorate init --replica replica --node https://node.example --policy policy",
+		Args:        cli.Args(cobra.NoArgs),
+		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := readConfig(config)
+		if replica != "" {
+			return initReplica(cmd, replica, nodes, policy, listen, *asJSON)
+		}
+		c, err := readConfig(config, server.ReadMemberConfig)
 		if err != nil {
 			return err
 		}
 		return initData(cmd.OutOrStdout(), c, *asJSON)
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
+	cmd.Flags().StringVar(&replica, "replica", "", "directory to create for a replica")
+	cmd.Flags().StringSliceVar(&nodes, "node", nil, "with --replica: URLs of the nodes to follow")
+	cmd.Flags().StringVar(&policy, "policy", "", "with --replica: the channel's trust policy")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "with --replica: the address for clients")
+	cmd.MarkFlagsMutuallyExclusive("config", "replica")
 	return cmd
 }
 
+func initReplica(cmd *cobra.Command, dir string, nodes []string, policy, listen string, asJSON bool) error {
+	if err := cli.Needs(map[string]string{"node": strings.Join(nodes, ","), "policy": policy}); err != nil {
+		return err
+	}
+	config, err := server.InitReplica(cmd.Context(), dir, nodes, policy, listen)
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		return cli.PrintJSON(cmd.OutOrStdout(), map[string]any{"config": config})
+	}
+	cli.PrintLine(cmd.OutOrStdout(), "created a replica; start it with: quorate node --config %s", config)
+	return nil
+}
+
 // readConfig reads the file that --config names.
-func readConfig(path string) (*server.Config, error) {
+func readConfig(path string, read func(string) (*server.Config, error)) (*server.Config, error) {
 	if err := cli.Needs(map[string]string{"config": path}); err != nil {
 		return nil, err
 	}
-	return server.ReadConfig(path)
+	return read(path)
 }
 
 // initData creates the data directory of a member that has never run, and prints what the members should compare.

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/offer"
 	"github.com/quorate-pki/quorate/internal/recovery"
+	"github.com/quorate-pki/quorate/internal/server"
 )
 
 // A planStep acts on a survey with the named plan file. It returns the plan, and a sentence that says what comes next.
@@ -47,7 +48,7 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 
 // findChannel returns the named channel of the member that a configuration file describes, or else its main channel.
 func findChannel(config, name string) (recovery.Channel, error) {
-	c, err := readConfig(config)
+	c, err := readConfig(config, server.ReadMemberConfig)
 	if err != nil {
 		return recovery.Channel{}, err
 	}

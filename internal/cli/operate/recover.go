@@ -60,7 +60,7 @@ If a quorum has lost its data, this is not enough. Use quorate recover plan then
 
 // recoverConfigured prepares the recovery of the member that a configuration file describes, and returns its name.
 func recoverConfigured(config string) (name string, _ error) {
-	c, err := server.ReadConfig(config)
+	c, err := server.ReadMemberConfig(config)
 	if err != nil {
 		return "", err
 	}

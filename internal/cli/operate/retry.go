@@ -29,7 +29,7 @@ A node whose peers make the block final catches up by itself, and does not need 
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := readConfig(config)
+		c, err := readConfig(config, server.ReadMemberConfig)
 		if err != nil {
 			return err
 		}
