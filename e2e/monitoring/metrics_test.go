@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -156,6 +157,9 @@ func TestServiceKey(t *testing.T) {
 	used := 1 / float64(must(w.Client.OrganisationOf(t.Context(), org)).QuotaTotal)
 	w.wantGauge(w.service.Daemon, quota, "organisation_total op-one", used)
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
+	if series := gauges(node, quota); !slices.Contains(slices.Collect(maps.Keys(series)), "organisation_bytes main/op-one") {
+		t.Errorf("the byte allowance is not among %v", series)
+	}
 	after(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: ledger.CallRight{Contract: "apps"}, Remove: true},
 		"and the right to call apps")
 	after(ledger.OpCutOff, ledger.CutOff{Scope: ledger.ScopeLineKey, Target: key[:], From: must(w.Client.Head(t.Context())).Size},

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/quota"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/relay"
 )
 
@@ -46,7 +47,7 @@ func (m *Member) readRegistries(ctx context.Context) (r registry) {
 }
 
 // read adds the items of one channel. It leaves out what has expired or is revoked, because that stays on the ledger.
-func (r *registry) read(ctx context.Context, reader ledger.Reader, channel string, now time.Time) error {
+func (r *registry) read(ctx context.Context, reader *node.Node, channel string, now time.Time) error {
 	get, orgs := ledger.RecordsOf(ctx, reader), map[ledger.OrgID]*ledger.OrgRecord{}
 	name := func(org *ledger.OrgRecord) string { return channel + "/" + org.Name }
 	add := func(quotas []daemon.Quota, err error) error {
@@ -62,6 +63,11 @@ func (r *registry) read(ctx context.Context, reader ledger.Reader, channel strin
 	})
 	if err != nil {
 		return err
+	}
+	for who, a := range reader.Allowances() {
+		if org := orgs[who.Org]; org != nil {
+			r.quotas = append(r.quotas, daemon.Quota{Kind: "organisation_bytes", Name: name(org), Used: uint64(a.Used), Limit: uint64(a.Limit)})
+		}
 	}
 	chunks, err := relay.Needed(ctx, reader, now)
 	if err != nil {

@@ -229,7 +229,8 @@ func TestSender(t *testing.T) {
 	s, records := fold(t, blocks(t, n))
 	for _, key := range []ledger.Signer{line, n.Signer(t, "acme-cells", "service.key"), device, admin} {
 		tx := parsed(t, newTx(t, n, ledger.EachAlone, 0), bodies([]*ledger.Call{newCall(t, "who", "", nil)}), key)
-		org, isAdmin, err := s.On(records).Sender(tx)
+		who, err := s.On(records).Sender(tx, s.Channel().Time, state.Direct{})
+		org, isAdmin := who.Org, who.Keys == state.AdminKeys
 		if err != nil || org != want || isAdmin != (key.KeyID() == admin.KeyID()) {
 			t.Errorf("key %x: got %v, admin %t, %v; want %v", key.KeyID(), org, isAdmin, err, want)
 		}

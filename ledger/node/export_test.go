@@ -320,3 +320,22 @@ func (f fixedBlock) Assemble(ctx context.Context, prev order.Ref, view uint64, t
 	}
 	return f.App.Assemble(ctx, prev, view, txs)
 }
+
+// UseUpAllowances leaves each account that has submitted something the given number of bytes.
+func (n *Node) UseUpAllowances(left float64) {
+	n.allowances.mu.Lock()
+	defer n.allowances.mu.Unlock()
+	for who, a := range n.allowances.of {
+		a.Used = a.Limit - left
+		n.allowances.of[who] = a
+	}
+}
+
+// AcceptFromPeer checks a transaction as if a member had forwarded it.
+func (n *Node) AcceptFromPeer(ctx context.Context, raw []byte) error {
+	tx, err := n.parsed.submission(raw)
+	if err != nil {
+		return err
+	}
+	return n.acceptFrom(ctx, tx, true)
+}

@@ -11,11 +11,11 @@ import (
 
 // limiter limits the transaction rate of unregistered keys, such as device keys, so that one published certificate does
 // not allow anyone to flood the log. It also limits registered keys that have lost all rights (see
-// state.State.Entitled). Other keys have quotas instead, and can be bulk-revoked. The loop owns the limiter.
-type limiter struct{ used, before map[ledger.Hash]allowance }
+// state.State.Entitled). All keys together are limited by byteAllowances. The loop owns the limiter.
+type limiter struct{ used, before map[ledger.Hash]keyBucket }
 
-// allowance is a key's token bucket and its recent transaction ids. Resubmitting one of those costs no token.
-type allowance struct {
+// keyBucket is a key's token bucket and its recent transaction ids. Resubmitting one of those costs no token.
+type keyBucket struct {
 	share.Bucket
 	spent [deviceBurst]ledger.Hash
 	next  int
@@ -27,14 +27,14 @@ const (
 	limiterKeys  = 1 << 16     // keys per generation; an evicted key starts with a full bucket
 )
 
-func newLimiter() *limiter { return &limiter{used: map[ledger.Hash]allowance{}} }
+func newLimiter() *limiter { return &limiter{used: map[ledger.Hash]keyBucket{}} }
 
 // take reports whether key may submit the transaction id at time now, and spends a token if needed.
 func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
 	a, ok := l.used[key]
 	if !ok {
 		if a, ok = l.before[key]; !ok {
-			a = allowance{Bucket: share.FullBucket(deviceBurst, now)}
+			a = keyBucket{Bucket: share.FullBucket(deviceBurst, now)}
 		}
 	}
 	if slices.Contains(a.spent[:], id) {
@@ -47,7 +47,7 @@ func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
 		a.next++
 	}
 	if len(l.used) >= limiterKeys {
-		l.used, l.before = map[ledger.Hash]allowance{}, l.used
+		l.used, l.before = map[ledger.Hash]keyBucket{}, l.used
 	}
 	l.used[key] = a
 	return allowed

@@ -139,6 +139,7 @@ type Node struct {
 	parsed       parseCache
 	compressed   compressedChunks
 	revocations  pendingRevocations
+	allowances   byteAllowances
 	turns        atomic.Uint64        // calls of rotatedPeers
 	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running
 	tooOld       atomic.Bool          // catching up reached an unsupported protocol version

@@ -115,7 +115,7 @@ func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(
 	}
 	tx, err := n.parsed.submission(raw)
 	if err == nil {
-		err = n.accept(r.Context(), tx)
+		err = n.acceptFrom(r.Context(), tx, true)
 	}
 	if err == nil {
 		err = then(tx, raw)

@@ -165,20 +165,20 @@ func (x *pendingRevocation) earliest(since time.Time) time.Time {
 	return since
 }
 
-// firstRevocation reports whether tx is already a pending revocation, or revokes only things that no pending revocation
-// covers. Such a transaction is exempt from its key's rate limit. It runs on the loop.
-func (n *Node) firstRevocation(head *state.State, tx *ledger.Parsed) (bool, error) {
+// firstRevocation returns the number of entries and bulk targets that tx revokes, or 0 if another pending revocation covers
+// one of them. A transaction with a positive result is exempt from rate limits. It runs on the loop.
+func (n *Node) firstRevocation(head *state.State, tx *ledger.Parsed) (int, error) {
 	if !ledger.Revokes(tx) {
-		return false, nil
+		return 0, nil
 	}
 	leaves, cuts, err := state.Revocations(head, tx, n.now(head), n.facts)
 	if _, refused := errors.AsType[*reason.Error](err); refused {
-		return false, nil
+		return 0, nil
 	}
-	if err != nil || len(leaves)+len(cuts) == 0 {
-		return false, err
+	if err != nil || !n.revocations.first(tx.ID, leaves, cuts) {
+		return 0, err
 	}
-	return n.revocations.first(tx.ID, leaves, cuts), nil
+	return len(leaves) + len(cuts), nil
 }
 
 // first reports whether the transaction is already pending, or overlaps with no pending revocation. An overlap is a log

@@ -117,10 +117,15 @@ func (n *Node) leaderView() leaderView {
 // accept rejects a transaction that would produce no log entry. Otherwise it verifies the signatures on all cores
 // before the transaction is queued.
 func (n *Node) accept(ctx context.Context, tx *ledger.Parsed) error {
+	return n.acceptFrom(ctx, tx, false)
+}
+
+// acceptFrom is like accept, for a transaction from a client or a peer.
+func (n *Node) acceptFrom(ctx context.Context, tx *ledger.Parsed, fromPeer bool) error {
 	if err := checkCutOffs(tx); err != nil {
 		return err
 	}
-	_, err := onLoop(ctx, n, func() (struct{}, error) { return struct{}{}, n.acceptable(tx) })
+	_, err := onLoop(ctx, n, func() (struct{}, error) { return struct{}{}, n.acceptable(tx, fromPeer) })
 	if err == nil {
 		n.facts.warm(tx)
 	}
@@ -128,7 +133,7 @@ func (n *Node) accept(ctx context.Context, tx *ledger.Parsed) error {
 }
 
 // acceptable returns why a transaction cannot be accepted, or nil. It runs on the loop.
-func (n *Node) acceptable(tx *ledger.Parsed) error {
+func (n *Node) acceptable(tx *ledger.Parsed, fromPeer bool) error {
 	if err := n.failed(); err != nil {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
 	}
@@ -162,15 +167,15 @@ func (n *Node) acceptable(tx *ledger.Parsed) error {
 		if answered && head.Registered(id) || memberRelays(head, tx, id) || n.keys.take(id, tx.ID, n.cfg.Now()) {
 			continue
 		}
-		free, err := n.firstRevocation(head, tx)
+		revoked, err := n.firstRevocation(head, tx)
 		if err != nil {
 			return err
 		}
-		if !free {
+		if revoked == 0 {
 			return reason.New(reason.RateLimited, "key %x", id)
 		}
 	}
-	return nil
+	return n.checkAllowance(head, tx, fromPeer)
 }
 
 // now returns the time that a block proposed now would have.
@@ -271,14 +276,14 @@ func (n *Node) poolAccount(raw []byte) string {
 		return ""
 	}
 	defer v.release()
-	org, admin, err := v.state.On(snapshot{context.Background(), v}).Sender(tx)
+	who, err := v.state.On(snapshot{context.Background(), v}).Sender(tx, n.now(v.state), n.facts)
 	switch {
-	case err != nil || org.IsZero():
+	case err != nil || who.Org.IsZero():
 		return ""
-	case admin:
-		return org.String() + "/admins"
+	case who.Keys == state.LineKeys || who.Keys == state.DeviceKeys:
+		return who.Org.String()
 	}
-	return org.String()
+	return who.Org.String() + "/admins"
 }
 
 // maxMixed is the maximum number of operations in a transaction that both revokes and does something else, such as

@@ -2,33 +2,69 @@ package state
 
 import "github.com/quorate-pki/quorate/ledger"
 
-// Sender returns the organisation whose share of the pool a transaction uses, or zero if there is none. That is the owner
-// of the first signer if the key is registered, and the holder if it is a device's. admin reports that the key is an admin
-// or governance key. The transaction must have been authenticated. An error means that the store failed.
-func (s *State) Sender(tx *ledger.Parsed) (org ledger.OrgID, admin bool, err error) {
+// KeyKind names the keys of an organisation that share an [Account].
+type KeyKind string
+
+const (
+	LineKeys       KeyKind = "line and service keys"
+	AdminKeys      KeyKind = "admin keys"
+	GovernanceKeys KeyKind = "governance keys"
+	BlockKeys      KeyKind = "block keys"
+	DeviceKeys     KeyKind = "devices"
+)
+
+// An Account is a party whose use of a node is limited. An organisation has one for each kind of key, so that a stolen key
+// cannot lock out the keys that would replace it.
+type Account struct {
+	Org  ledger.OrgID // for a device, its holder; zero if unknown
+	Keys KeyKind
+	// Vendor is the owner of a device. It may have kept the device's key, and must not lock out the holder's other devices.
+	Vendor ledger.OrgID
+}
+
+// Sender returns the account of a transaction's first signer at the time now. The transaction must have been authenticated.
+// An error means that the store failed.
+func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Account, error) {
 	id := tx.Tx.Signers[0]
 	registered := s.registry.signer(id)
 	if registered != nil && !registered.Unproven {
-		return registered.Owner, registered.Role != ledger.KeyRoleLine, nil
+		kinds := [...]KeyKind{ledger.KeyRoleLine: LineKeys, ledger.KeyRoleAdmin: AdminKeys, ledger.KeyRoleGovernance: GovernanceKeys}
+		return Account{Org: registered.Owner, Keys: kinds[registered.Role]}, nil
 	}
 	k, err := s.KeyRecord(id)
 	if err != nil {
-		return org, false, err
+		return Account{}, err
 	}
 	if k != nil {
-		return k.Holder(), false, nil
+		return Account{Org: k.Holder(), Keys: DeviceKeys, Vendor: k.Owner}, nil
 	}
-	// A new device may publish the certificate that a registered CA issued to it.
-	for _, body := range tx.Bodies[:min(len(tx.Bodies), maxSelfSigned)] {
-		_, args, _ := ledger.ParseBody(body)
-		if p, ok := args.(*ledger.Publish); ok && p.CA != nil && s.registry.cas[*p.CA] != nil && Examine(body).SPKI == id {
-			return s.registry.cas[*p.CA].Owner, false, nil
+	// A new device may publish the certificate that a registered CA issued to it. Anybody can name another's CA, and be
+	// authenticated in another way, so the CA's signature must be checked.
+	for i, body := range tx.Bodies[:min(len(tx.Bodies), maxSelfSigned)] {
+		x := facts.Operation(tx.Tx.Bodies[i], body)
+		if p, ok := x.Args.(*ledger.Publish); ok && p.CA != nil && x.Certificate != nil && x.SPKI == id {
+			if s.authenticateNewKey(p, x, tx.Tx.Signers, now, facts) != nil {
+				break
+			}
+			owner := s.registry.cas[*p.CA].Owner
+			return Account{Org: owner, Keys: DeviceKeys, Vendor: owner}, nil
 		}
 	}
-	// Unproven claims come last, so that a rival cannot draw another's transactions into its own share.
+	// Unproven claims come last, so that a rival cannot draw another's transactions into its own account.
 	if registered != nil {
-		return registered.Owner, true, nil
+		return Account{Org: registered.Owner, Keys: AdminKeys}, nil
 	}
-	org, err = s.ResponsibleFor(id)
-	return org, false, err
+	if m, _ := s.registry.newestSet().ByBlockKey(id); m != nil {
+		return Account{Org: m.Org, Keys: BlockKeys}, nil
+	}
+	org, err := s.ResponsibleFor(id)
+	return Account{Org: org, Keys: DeviceKeys, Vendor: org}, err
+}
+
+// DailyQuota returns how many certificates an organisation may publish in a day, or 0 if it is unknown.
+func (s *State) DailyQuota(org ledger.OrgID) uint64 {
+	if o := s.registry.orgs[org]; o != nil {
+		return o.QuotaDay
+	}
+	return 0
 }
