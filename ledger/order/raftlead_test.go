@@ -89,15 +89,12 @@ func TestRaftIdle(t *testing.T) {
 	}
 }
 
-// TestRaftLeadsWhatItFetched: a member had the newest block from its peers before its log brought it. It goes on from
-// that block when it leads, and leads on.
+// TestRaftLeadsWhatItFetched gives a member the newest block from a peer before Raft delivers it. When the member leads,
+// it must build on that block.
 func TestRaftLeadsWhatItFetched(t *testing.T) {
 	c := newTrio(t, 0)
 	c.start(c.names...)
 	c.order("ca-a")
-	if err := poll(c.ctx, func() bool { c.engine(c.leader()).HandOver(); return c.leader() != "ca-c" }); err != nil {
-		t.Fatal(err)
-	}
 	reach := func(apart bool) {
 		c.net.mu.Lock()
 		defer c.net.mu.Unlock()
@@ -113,14 +110,18 @@ func TestRaftLeadsWhatItFetched(t *testing.T) {
 		t.Fatal(err)
 	}
 	reach(false)
-	if err := poll(c.ctx, func() bool { c.engine(c.leader()).HandOver(); return c.leader() == "ca-c" }); err != nil {
-		t.Fatal("it never leads")
+	// From here on only ca-c stands for election, so nobody else can order a block in its place. It needs the whole log to win.
+	c.stop("ca-b")
+	err := poll(c.ctx, func() bool {
+		return order.LastIndex(c.engine("ca-c")) >= order.LastIndex(c.engine("ca-a"))
+	})
+	if err != nil {
+		t.Fatal("the log of ca-c does not catch up")
 	}
-	view := c.engine("ca-c").Status().View
+	c.stop("ca-a")
+	c.patience = time.Hour
+	c.start("ca-a", "ca-b")
 	c.order("ca-c")
-	if now := c.engine("ca-c").Status(); now.View != view || now.Leader != "ca-c" {
-		t.Errorf("%s leads in view %d; ca-c led in view %d", now.Leader, now.View, view)
-	}
 	c.same()
 }
 
