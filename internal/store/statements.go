@@ -22,9 +22,16 @@ func NewStatements(db *sql.DB) *Statements {
 	return &Statements{db: db, embedded: embedded}
 }
 
+// lookup returns the statement of a query, or nil if it has not been prepared.
+func (s *Statements) lookup(query string) *sql.Stmt {
+	found, _ := s.prepared.Load(query)
+	stmt, _ := found.(*sql.Stmt)
+	return stmt
+}
+
 func (s *Statements) prepare(ctx context.Context, query string) (*sql.Stmt, error) {
-	if stmt, ok := s.prepared.Load(query); ok {
-		return stmt.(*sql.Stmt), nil
+	if stmt := s.lookup(query); stmt != nil {
+		return stmt, nil
 	}
 	stmt, err := s.db.PrepareContext(ctx, query)
 	if err != nil {
@@ -43,6 +50,22 @@ func (s *Statements) detach(ctx context.Context) context.Context {
 		return context.WithoutCancel(ctx)
 	}
 	return ctx
+}
+
+// Transact is like the function Transact, but keeps the transaction's statements for later transactions.
+func (s *Statements) Transact(ctx context.Context, f func(*Tx) error) error {
+	var used map[string]*sql.Stmt
+	err := Transact(ctx, s.db, func(tx *Tx) error {
+		tx.shared, used = s, tx.prepared
+		return f(tx)
+	})
+	if err != nil {
+		return err
+	}
+	for query := range used { // Until now, the transaction held SQLite's only connection.
+		_, _ = s.prepare(ctx, query) // After a failure, the next transaction prepares the query for itself.
+	}
+	return nil
 }
 
 // QueryContext is like sql.DB.QueryContext.

@@ -67,3 +67,37 @@ func TestTransactRemembersFailure(t *testing.T) {
 		t.Errorf("the table has %v, %v; want no rows", left, err)
 	}
 }
+
+// Later transactions reuse the statements of earlier ones, and must still roll back.
+func TestStatementsTransact(t *testing.T) {
+	db, err := sql.Open("sqlite", t.TempDir()+"/db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	db.SetMaxOpenConns(1)
+	if _, err := db.Exec(`CREATE TABLE numbers (n BIGINT PRIMARY KEY)`); err != nil {
+		t.Fatal(err)
+	}
+	const insert = `INSERT INTO numbers VALUES ($1)`
+	s := NewStatements(db)
+	add := func(a, b int) error {
+		return s.Transact(t.Context(), func(tx *Tx) error {
+			tx.Change(insert, a)
+			tx.Change(insert, b)
+			return nil
+		})
+	}
+	if err := add(1, 2); err != nil || s.lookup(insert) == nil {
+		t.Fatalf("the first transaction did not keep its statement; its error is %v", err)
+	}
+	if add(3, 1) == nil {
+		t.Error("Transact succeeded despite a duplicate key")
+	}
+	if err := add(4, 5); err != nil {
+		t.Error(err)
+	}
+	if left, err := Collect(t.Context(), s, Single[int], `SELECT n FROM numbers ORDER BY n`); !slices.Equal(left, []int{1, 2, 4, 5}) {
+		t.Errorf("the table has %v, %v; want 1, 2, 4 and 5", left, err)
+	}
+}

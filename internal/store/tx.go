@@ -14,6 +14,7 @@ type Tx struct {
 
 	ctx      context.Context
 	prepared map[string]*sql.Stmt // closed with the transaction
+	shared   *Statements          // may be nil
 	err      error                // the first failure of Exec
 }
 
@@ -52,12 +53,19 @@ func (t *Tx) Err() error { return t.err }
 func (t *Tx) Fail(err error) { t.err = cmp.Or(t.err, err) }
 
 func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
-	if stmt = t.prepared[query]; stmt == nil {
-		if stmt, err = t.PrepareContext(t.ctx, query); err == nil {
-			t.prepared[query] = stmt
-		}
+	if stmt = t.prepared[query]; stmt != nil {
+		return stmt, nil
 	}
-	return stmt, err
+	if t.shared != nil {
+		stmt = t.shared.lookup(query)
+	}
+	if stmt != nil {
+		stmt = t.StmtContext(t.ctx, stmt)
+	} else if stmt, err = t.PrepareContext(t.ctx, query); err != nil {
+		return nil, err
+	}
+	t.prepared[query] = stmt
+	return stmt, nil
 }
 
 // Exec runs a statement and returns the number of rows that it changed. After a failure, every further call returns

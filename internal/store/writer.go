@@ -71,7 +71,7 @@ func (w *Writer) flush(ctx context.Context, batch []statement) ([]outcome, error
 	ctx = w.statements.detach(ctx)
 	out := make([]outcome, len(batch))
 	transact := func(from, to int) error {
-		return Transact(ctx, w.statements.db, func(tx *Tx) (err error) {
+		return w.statements.Transact(ctx, func(tx *Tx) (err error) {
 			for i := from; i < to && err == nil; i++ {
 				st := batch[i]
 				out[i].changed, err = Changed(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...))
