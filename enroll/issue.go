@@ -20,6 +20,7 @@ import (
 type order struct {
 	*entry
 	request authority.Request
+	draft   *authority.Draft
 	seen    *client.Device // nil for the operator's own systems
 }
 
@@ -76,7 +77,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	if err := s.defaultCA().CheckKey(o.request); err != nil {
 		return nil, err
 	}
-	if o.claim, err = s.checkRequest(ctx, o.request); err != nil {
+	if o.draft, o.claim, err = s.checkRequest(ctx, o.request); err != nil {
 		return nil, err
 	}
 	o.attribute(req)
@@ -170,7 +171,7 @@ func (s *Service) sign(ctx context.Context, o *order) {
 	var cert *x509.Certificate
 	err := s.catalog.CheckFree(ctx, o.claim) // Another holder may have asked for the same name meanwhile.
 	if err == nil {
-		cert, err = ca.Sign(o.request)
+		cert, err = ca.SignDraft(o.draft)
 	}
 	if err != nil {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)

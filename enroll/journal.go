@@ -81,7 +81,7 @@ type journal struct {
 func (j journal) write(ctx context.Context, fill func(*store.Tx)) error {
 	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
 	defer cancel()
-	return unavailable(store.Transact(ctx, j.db, func(t *store.Tx) error {
+	return unavailable(j.reads.Transact(ctx, func(t *store.Tx) error {
 		fill(t)
 		return nil
 	}))

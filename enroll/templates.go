@@ -53,7 +53,7 @@ func (s *Service) newDevice(ctx context.Context, d *client.Device) (*Device, err
 func (s *Service) CheckNames(ctx context.Context, template string, names Names) error {
 	req, err := s.systemRequest(ctx, template, names)
 	if err == nil {
-		_, err = s.checkRequest(ctx, req)
+		_, _, err = s.checkRequest(ctx, req)
 	}
 	return err
 }
@@ -82,21 +82,21 @@ func (n Names) request(p *authority.Program) authority.Request {
 }
 
 // checkRequest applies a request's template, and checks that the requester may have the names that result.
-func (s *Service) checkRequest(ctx context.Context, req authority.Request) (catalog.Claim, error) {
+func (s *Service) checkRequest(ctx context.Context, req authority.Request) (*authority.Draft, catalog.Claim, error) {
 	d, err := s.catalog.Draft(ctx, req)
 	if err != nil {
-		return catalog.Claim{}, err
+		return nil, catalog.Claim{}, err
 	}
 	// A template can derive a name from a serial number, which the vendor chooses.
 	if req.Template.IsDevice() && req.Program != s.defaultCA().Builtin(req.Template) {
 		for _, name := range d.DNSNames {
 			if err := s.credentials.checkUnclaimed(ctx, name, ""); err != nil {
-				return catalog.Claim{}, err
+				return nil, catalog.Claim{}, err
 			}
 		}
 	}
 	claim := s.catalog.ClaimOf(req, d)
-	return claim, refusedOrUnavailable(s.catalog.CheckFree(ctx, claim))
+	return d, claim, refusedOrUnavailable(s.catalog.CheckFree(ctx, claim))
 }
 
 // checkDraft refuses names outside the operator's namespaces, and the service's own names for a device.
@@ -147,7 +147,7 @@ func (s *Service) Render(ctx context.Context, template *authority.Program, devic
 	} else {
 		req = names.request(template)
 	}
-	if _, err := s.checkRequest(ctx, req); err != nil {
+	if _, _, err := s.checkRequest(ctx, req); err != nil {
 		return nil, err
 	}
 	return s.defaultCA().Preview(req)

@@ -179,6 +179,18 @@ func (a *Authority) Sign(req Request) (*x509.Certificate, error) {
 	return a.sign(a.withURLs(d.Certificate), d.validity, d.NotAfter)
 }
 
+// SignDraft is like Sign for the request of a draft, and uses the draft up. It applies the template again only if
+// another Authority made the draft.
+func (a *Authority) SignDraft(d *Draft) (*x509.Certificate, error) {
+	if d.by != a {
+		return a.Sign(d.request)
+	}
+	if err := a.CheckKey(d.request); err != nil {
+		return nil, err
+	}
+	return a.sign(a.withURLs(d.Certificate), d.validity, d.NotAfter)
+}
+
 // withURLs gives a certificate its serial number and the URLs at which its status and its issuer are found.
 func (a *Authority) withURLs(cert *x509.Certificate) *x509.Certificate {
 	cert.SerialNumber = newSerial()

@@ -288,3 +288,22 @@ func TestIssuingCAUnderOpenSSL(t *testing.T) {
 		t.Errorf("the certificate ends at %v and the root at %v", cert.NotAfter, cfg.Chain[1].NotAfter)
 	}
 }
+
+func TestSignDraft(t *testing.T) {
+	cfg := newConfig(profile.P256)
+	a, req := must(authority.New(cfg)), request(authority.Server, newKey(profile.P256))
+	if cert := must(a.SignDraft(must(a.Draft(req)))); !slices.Equal(cert.DNSNames, req.DNSNames) {
+		t.Errorf("the certificate has the names %q, want %q", cert.DNSNames, req.DNSNames)
+	}
+
+	// A CA that has replaced the draft's author applies its own settings.
+	next := newConfig(profile.P256)
+	next.Organization = "Successor"
+	cert := must(must(authority.New(next)).SignDraft(must(a.Draft(req))))
+	if err := cert.CheckSignatureFrom(next.Chain[0]); err != nil || cert.Subject.Organization[0] != "Successor" {
+		t.Errorf("the next CA signed the subject %s: %v", cert.Subject, err)
+	}
+
+	_, err := a.SignDraft(must(a.Draft(request(authority.Server, cfg.Key))))
+	wantCode(t, "the CA's own key", err, reason.KeyNotAccepted)
+}

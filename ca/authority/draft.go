@@ -44,6 +44,8 @@ type Draft struct {
 	*x509.Certificate
 	validity time.Duration
 	out      *output
+	by       *Authority
+	request  Request
 }
 
 // Hosts returns the DNS names and the hosts of the URIs. The operator must own them all.
@@ -84,7 +86,7 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 	if req.Template.IsDevice() {
 		own, _ = a.DeviceName(req.Vendor, req.Serial) // CheckNames has accepted it.
 	}
-	d := &Draft{validity: time.Duration(a.Effective(p).Validity) * time.Second}
+	d := &Draft{by: a, request: req, validity: time.Duration(a.Effective(p).Validity) * time.Second}
 	if d.out, err = p.execute(a.data(req, own, key)); err != nil {
 		return nil, err
 	}

@@ -21,12 +21,13 @@ import (
 // whether it changed a row, which is how a caller learns that it lost a race.
 type database struct {
 	sql    *sql.DB
+	reads  *store.Statements
 	writer *store.Writer
 	trail  *audittrail.Trail
 }
 
 func newDatabase(db *sql.DB, trail *audittrail.Trail) *database {
-	return &database{sql: db, writer: store.NewWriter(db), trail: trail}
+	return &database{sql: db, reads: store.NewStatements(db), writer: store.NewWriter(db), trail: trail}
 }
 
 // exec runs a statement in a shared transaction and reports whether it changed a row.
@@ -114,11 +115,11 @@ func (d *database) account(ctx context.Context, id string) (*account, error) {
 	if !plausibleID(id) {
 		return nil, nil
 	}
-	return scanAccount(d.sql.QueryRowContext(ctx, selectAccount+`WHERE id = $1`, id))
+	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE id = $1`, id))
 }
 
 func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*account, error) {
-	return scanAccount(d.sql.QueryRowContext(ctx, selectAccount+`WHERE thumbprint = $1`, thumbprint(key)))
+	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE thumbprint = $1`, thumbprint(key)))
 }
 
 func scanAccount(row *sql.Row) (*account, error) {
@@ -169,7 +170,7 @@ func (d *database) insertOrder(ctx context.Context, o *order, replaces string, n
 
 // openOrders counts an account's recent orders that have no certificate.
 func (d *database) openOrders(ctx context.Context, accountID string, now time.Time) (n int, err error) {
-	_, err = scanOne(d.sql.QueryRowContext(ctx, `SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
+	_, err = scanOne(d.reads.QueryRowContext(ctx, `SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
 		AND expires_at > $2`, accountID, now.Add(orderLifetime-openOrderWindow).UnixMilli()), &n)
 	return n, err
 }
@@ -191,7 +192,7 @@ func (d *database) order(ctx context.Context, accountID, id string) (*order, err
 	}
 	o := &order{id: id}
 	var data []byte
-	row := d.sql.QueryRowContext(ctx, `SELECT account_id, version, data FROM acme_orders WHERE id = $1`, id)
+	row := d.reads.QueryRowContext(ctx, `SELECT account_id, version, data FROM acme_orders WHERE id = $1`, id)
 	if ok, err := scanOne(row, &o.accountID, &o.version, &data); !ok || o.accountID != accountID {
 		return nil, err
 	}
@@ -201,7 +202,7 @@ func (d *database) order(ctx context.Context, accountID, id string) (*order, err
 // owner returns the id of the account that ordered a certificate, or an empty string.
 func (d *database) owner(ctx context.Context, serial string) (string, error) {
 	var id string
-	_, err := scanOne(d.sql.QueryRowContext(ctx, `SELECT account_id FROM acme_orders WHERE serial = $1`, serial), &id)
+	_, err := scanOne(d.reads.QueryRowContext(ctx, `SELECT account_id FROM acme_orders WHERE serial = $1`, serial), &id)
 	return id, err
 }
 

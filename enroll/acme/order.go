@@ -169,6 +169,9 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	}
 	o := makeOrder(r.account, ids, s.now())
 	grant, err := s.authorize(ctx, r.account, o.names())
+	if err == nil && !r.account.isDevice() {
+		err = s.checkNames(ctx, grant)
+	}
 	if err != nil {
 		return err
 	}
@@ -192,18 +195,20 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	return s.writeOrder(w, http.StatusCreated, o)
 }
 
+// checkNames refuses a new order early if the issuer would refuse its names. The issuer checks them again when it issues.
+func (s *Server) checkNames(ctx context.Context, grant *enroll.Grant) error {
+	names := grant.Names
+	if len(names.NFTypes) == 0 && slices.Contains(grant.Unproven, names.NFInstanceID) {
+		// The token brings the real types later. This type suits both NF templates, so the issuer can check the rest.
+		names.NFTypes = []string{"SEPP"}
+	}
+	return s.issuer.CheckNames(ctx, grant.Template, names)
+}
+
 // authorize returns the certificate that an account gets for some names, provided that it passes their challenges.
 func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Grant, error) {
 	if !a.isDevice() {
-		grant, err := s.credentials.Grant(ctx, a.credential, names)
-		if err != nil {
-			return nil, err
-		}
-		if names = grant.Names; len(names.NFTypes) == 0 && slices.Contains(grant.Unproven, names.NFInstanceID) {
-			// The token brings the real types later. This type suits both NF templates, so the issuer can check the rest.
-			names.NFTypes = []string{"SEPP"}
-		}
-		return grant, s.issuer.CheckNames(ctx, grant.Template, names)
+		return s.credentials.Grant(ctx, a.credential, names)
 	}
 	client, err := s.authenticateDevice(ctx, a.key)
 	if err != nil {
