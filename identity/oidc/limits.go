@@ -123,9 +123,9 @@ func (t *sessions) trim(ctx context.Context) error {
 // insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or
 // reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they hold for all instances.
 func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any) error {
-	// The concatenation keeps the lookup on the target's index.
+	// One concatenation keeps the lookup on the target's index. The other keeps SQLite from planning again for each pattern.
 	query := insertSession + ` AND (SELECT count(*) + COALESCE(sum(CASE WHEN sender = $7 THEN CAST($10 AS BIGINT) END), 0)
-		FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' LIKE $9) < CAST($11 AS BIGINT)`
+		FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' LIKE $9 || '') < CAST($11 AS BIGINT)`
 	now := t.now().UnixMilli()
 	pattern, weight, size := s.part()
 	args := append(columns, now, pattern, weight, size)

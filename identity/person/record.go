@@ -27,7 +27,7 @@ type Person struct {
 }
 
 // Seed returns a secret that belongs to this version of the person's record. Nobody can compute it after erasure.
-func (p *Person) Seed() string { return hex.EncodeToString((&body{Salt: p.salt}).derive(255, nil)) }
+func (p *Person) Seed() string { return hex.EncodeToString(deriver(p.salt)(255, nil)) }
 
 // A Record is the part of a person that the commitment covers.
 type Record struct {
@@ -85,26 +85,29 @@ type body struct {
 	Record
 }
 
-// derive returns the salt of a slot, or with data the digest of that data.
-func (b *body) derive(slot int, data []byte) []byte {
-	mac := hmac.New(sha256.New, b.Salt)
-	mac.Write([]byte{byte(slot)})
-	mac.Write(data)
-	return mac.Sum(nil)
+// deriver returns a function that derives the salt of a slot from a body's salt, or with data the digest of that data.
+func deriver(salt []byte) func(slot int, data []byte) []byte {
+	mac := hmac.New(sha256.New, salt)
+	return func(slot int, data []byte) []byte {
+		mac.Reset()
+		mac.Write([]byte{byte(slot)})
+		mac.Write(data)
+		return mac.Sum(nil)
+	}
 }
 
 // digests returns what login.Commit takes. The last digest covers the whole encoded body.
 func (b *body) digests(did string, encoded []byte) [][]byte {
-	digests := make([][]byte, 0, login.MaxKeys+1)
+	digests, derive := make([][]byte, 0, login.MaxKeys+1), deriver(b.Salt)
 	for slot := range login.MaxKeys {
-		digest := b.derive(slot, nil)
+		digest := derive(slot, nil)
 		if slot < len(b.Keys) {
 			opening := login.Opening{Salt: digest, CoolingOffUntil: b.Keys[slot].CoolingOffUntil}
 			digest = opening.Digest(did, b.Keys[slot].Key)
 		}
 		digests = append(digests, digest)
 	}
-	return append(digests, b.derive(login.MaxKeys, encoded))
+	return append(digests, derive(login.MaxKeys, encoded))
 }
 
 // seal encodes a record with a new salt, and returns the encoding and its commitment.
@@ -135,7 +138,7 @@ func (p *Person) open(k *Key) login.Opening {
 	slot := slices.IndexFunc(p.Keys, func(other Key) bool { return other.ID() == k.ID() })
 	others := slices.Delete(slices.Clone(p.digests), slot, slot+1)
 	slices.SortFunc(others, bytes.Compare)
-	return login.Opening{Salt: (&body{Salt: p.salt}).derive(slot, nil), CoolingOffUntil: k.CoolingOffUntil, Others: others}
+	return login.Opening{Salt: deriver(p.salt)(slot, nil), CoolingOffUntil: k.CoolingOffUntil, Others: others}
 }
 
 var (

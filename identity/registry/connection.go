@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -18,6 +19,9 @@ import (
 
 // DefaultMaxAge is the default of Config.MaxAge.
 const DefaultMaxAge = 15 * time.Minute
+
+// maxCached bounds the records that a Connection remembers until the next block.
+const maxCached = 1024
 
 // hookName names the registry's records in a mirror.
 const hookName = "registry"
@@ -59,7 +63,13 @@ type Config struct {
 }
 
 // A Connection is a Ledger that is backed by a real consortium. It is safe for concurrent use.
-type Connection struct{ cfg Config }
+type Connection struct {
+	cfg Config
+
+	mu     sync.Mutex
+	state  *mirror.State     // from which the cached records were read
+	cached map[string][]byte // One login reads the same few records many times.
+}
 
 // New returns a Connection. It contacts no node.
 func New(cfg Config) *Connection {
@@ -67,7 +77,7 @@ func New(cfg Config) *Connection {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Connection{cfg}
+	return &Connection{cfg: cfg}
 }
 
 // Operator implements Ledger.
@@ -99,13 +109,34 @@ func (c *Connection) get(contract, key string) (index uint64, value []byte, err 
 		return 0, nil, fmt.Errorf("the local copy of the ledger does not include contract %s", contract)
 	}
 	err = c.cfg.Mirror.Read(func(s *mirror.State) error {
-		stored, err := s.Get(hookName, ledger.ContractKey(contract, []byte(key)))
+		stored, err := c.record(s, ledger.ContractKey(contract, []byte(key)))
 		if len(stored) > 8 {
-			index, value = binary.BigEndian.Uint64(stored), stored[8:]
+			index, value = binary.BigEndian.Uint64(stored), slices.Clone(stored[8:])
 		}
 		return err
 	})
 	return index, value, err
+}
+
+// record returns a record of the hook, or nil. A state never changes, so a cached record is never out of date.
+func (c *Connection) record(s *mirror.State, key []byte) ([]byte, error) {
+	c.mu.Lock()
+	if c.state != s || len(c.cached) >= maxCached {
+		c.state, c.cached = s, map[string][]byte{}
+	}
+	cached := c.cached
+	stored, ok := cached[string(key)]
+	c.mu.Unlock()
+	if ok {
+		return stored, nil
+	}
+	stored, err := s.Get(hookName, key)
+	if err == nil {
+		c.mu.Lock()
+		cached[string(key)] = stored
+		c.mu.Unlock()
+	}
+	return stored, err
 }
 
 // Prove implements Ledger.

@@ -240,7 +240,7 @@ func New(brand Brand) (*Renderer, error) {
 		if err != nil {
 			return nil, err
 		}
-		source, err := texts.inline()
+		source, err := texts.inline(brand.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -273,12 +273,12 @@ func readTexts(language string) (t texts, err error) {
 	return t, err
 }
 
-// plainText matches a template action that shows a text without arguments.
-var plainText = regexp.MustCompile(`\{\{t "([^"]+)"\}\}`)
+// plainText matches a template action that shows the operator's name, or a text with no other argument than that name.
+var plainText = regexp.MustCompile(`\{\{(?:operator|t "([^"]+)"( operator)?)\}\}`)
 
 // inline returns the source of all templates with the plain texts filled in. Looking them up and escaping them for each
 // request would be most of the cost of a page.
-func (t texts) inline() (string, error) {
+func (t texts) inline(operator string) (string, error) {
 	names, err := fs.Glob(files, "templates/*.html")
 	if err != nil {
 		return "", err
@@ -292,11 +292,16 @@ func (t texts) inline() (string, error) {
 		source.Write(data)
 	}
 	return plainText.ReplaceAllStringFunc(source.String(), func(action string) string {
-		text, err := t.format(plainText.FindStringSubmatch(action)[1])
+		text, err := operator, error(nil)
+		if match := plainText.FindStringSubmatch(action); match[2] != "" {
+			text, err = t.format(match[1], operator)
+		} else if match[1] != "" {
+			text, err = t.format(match[1])
+		}
 		if err != nil {
 			return action // It fails when the page is rendered.
 		}
-		return template.HTMLEscapeString(text)
+		return strings.ReplaceAll(template.HTMLEscapeString(text), "{", "&#123;") // A name must not start an action.
 	}), nil
 }
 

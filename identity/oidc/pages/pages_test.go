@@ -68,3 +68,16 @@ func TestBrand(t *testing.T) {
 		t.Errorf("the logo is %q, with the headers %v", w.Body, w.Header())
 	}
 }
+
+// The operator's name becomes part of the templates' source, where it must be neither markup nor an action.
+func TestOperatorNameIsText(t *testing.T) {
+	renderer, err := New(Brand{Name: `<b>{{print 6}}`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := httptest.NewRecorder()
+	renderer.Render(w, httptest.NewRequest("GET", "/", nil), 200, Logout{})
+	if n := strings.Count(w.Body.String(), "&lt;b&gt;&#123;&#123;print 6}}"); n != 3 {
+		t.Errorf("the page has the escaped name %d times, want 3:\n%s", n, w.Body)
+	}
+}
