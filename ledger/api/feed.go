@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -169,7 +171,28 @@ func (f *feed) poll(w http.ResponseWriter, r *http.Request, q feedRequest, h led
 	if err := f.extendDeadline(w); err != nil {
 		return err
 	}
-	_ = writeJSON(w, events) // a disconnected follower will retry
+	return writePage(w, events)
+}
+
+// writePage is like writeJSON. It copies the events, which encoding/json would take most of the time to validate again.
+func writePage(w http.ResponseWriter, page wire.Events) error {
+	events := page.Events
+	page.Events = []json.RawMessage{}
+	frame, err := json.Marshal(page)
+	if err != nil {
+		return err
+	}
+	inside := bytes.IndexByte(frame, '[') + 1
+	out := append(make([]byte, 0, len(frame)+len(events)<<10), frame[:inside]...)
+	for i, event := range events {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		out = append(out, event...)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	_, _ = w.Write(append(append(out, frame[inside:]...), '\n')) // a disconnected follower will retry
 	return nil
 }
 
