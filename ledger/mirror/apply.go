@@ -31,6 +31,19 @@ type Tx struct {
 	batch  *pebble.Batch
 	at     *progress
 	hook   string // name of the hook that is running
+
+	stored  *pebble.Iterator     // on the database without the batch
+	written map[ledger.Hash]bool // the devices that the batch has stored
+}
+
+// loadDevice reads a device's record and reports whether there is one. Most publications are of new devices, and a reused
+// iterator finds that out sooner than Get, which opens a table in each level again.
+func (tx *Tx) loadDevice(device ledger.Hash, d *deviceRecord) (bool, error) {
+	key := hashKey(keyDevice, device)
+	if !tx.written[device] && !tx.stored.SeekPrefixGE(key) {
+		return false, tx.stored.Error()
+	}
+	return load(tx.batch, key, d)
 }
 
 // Get returns the value of a key, or nil if it is absent.
@@ -187,7 +200,7 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		return tx.expire(record.NotAfter, hashKey(keyCertificate, hash), indexKey(keyIndex, e.Index))
 	}
 	var d deviceRecord
-	if known, err := load(tx.batch, hashKey(keyDevice, *effects.Device), &d); err != nil {
+	if known, err := tx.loadDevice(*effects.Device, &d); err != nil {
 		return err
 	} else if known {
 		tx.at.LastChange = e.Index // Its operator certificates depend on its identity certificates.
@@ -246,6 +259,7 @@ func (tx *Tx) putDevice(d *deviceRecord, effects *ledger.Effects) error {
 	if _, err := tx.Organisation(d.Holder); err != nil {
 		return err
 	}
+	tx.written[*effects.Device] = true
 	return tx.put(hashKey(keyDevice, *effects.Device), d)
 }
 

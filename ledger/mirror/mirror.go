@@ -105,7 +105,7 @@ func Open(cfg Config) (*Mirror, error) {
 	}
 	m.state, m.asOf = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf()
 	m.follower = follow.New(follow.Config{Client: cfg.Client, Sink: sink{m}, Turn: cfg.Turn, Pause: cfg.Pause, Log: cfg.Log,
-		Reset: "delete " + cfg.Dir})
+		Reset: "delete " + cfg.Dir, EntriesOnly: true})
 	return m, nil
 }
 
@@ -266,7 +266,12 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	if len(b.Events) == 0 && next.AsOf == m.at.AsOf {
 		return nil
 	}
-	tx := &Tx{ctx: ctx, mirror: m, batch: m.db.NewIndexedBatch(), at: &next}
+	stored, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
+	if err != nil {
+		return err
+	}
+	defer stored.Close()
+	tx := &Tx{ctx: ctx, mirror: m, batch: m.db.NewIndexedBatch(), at: &next, stored: stored, written: map[ledger.Hash]bool{}}
 	defer tx.batch.Close()
 	if err := m.prune(tx.batch, b.AsOf); err != nil {
 		return fmt.Errorf("deleting expired certificates: %w", err)
@@ -276,7 +281,7 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 			return fmt.Errorf("applying log entry %d: %w", event.Leaf, err)
 		}
 	}
-	err := tx.put([]byte{keyProgress}, next)
+	err = tx.put([]byte{keyProgress}, next)
 	if err == nil {
 		err = tx.batch.Commit(pebble.Sync)
 	}

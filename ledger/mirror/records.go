@@ -7,6 +7,7 @@ import (
 	"iter"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -119,10 +120,18 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	options := &pebble.Options{CacheSize: 32 << 20, MemTableSize: 8 << 20, Logger: databaseLog{log},
-		FormatMajorVersion: pebble.FormatNewest}
+	// Most keys are hashes, so each compaction rewrites the level below. Compacting late and into a large level saves most
+	// of that. The cache holds the memtables, and the filters and indexes of the devices' tables for ten million devices.
+	options := &pebble.Options{CacheSize: 64 << 20, MemTableSize: 16 << 20, Logger: databaseLog{log},
+		FormatMajorVersion: pebble.FormatNewest, L0CompactionThreshold: 16, L0StopWritesThreshold: 40, LBaseMaxBytes: 256 << 20}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
-	return pebble.Open(dir, options)
+	options.TargetFileSizes[0] = 16 << 20 // A lookup then meets few tables.
+	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	db, err := pebble.Open(dir, options)
+	if err == nil {
+		_ = os.RemoveAll(filepath.Join(dir, exportsName)) // A crash may have left some. They only take space.
+	}
+	return db, err
 }
 
 // databaseLog passes Pebble's messages on.
