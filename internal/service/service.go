@@ -7,6 +7,7 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"path"
 	"path/filepath"
@@ -119,9 +120,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	s.checkKey("service_signer", func() crypto.Signer { return key })
 	nodes := newNodeClient(time.Minute)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
-	policy, err := trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
-		Client: ledgerConfig(cfg.Ledger.Nodes, nodes, env.Now), Log: env.Logger,
-		Classical: true}) // Devices and apps get the proofs that the service fetches.
+	policy, err := openPolicy(cfg, nodes, env.Now, env.Logger)
 	if err != nil {
 		return err
 	}
@@ -155,6 +154,12 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return nil
 	})
 	return nil
+}
+
+func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.Logger) (*trustpolicy.Keeper, error) {
+	return trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
+		Client: ledgerConfig(cfg.Ledger.Nodes, via, now), Log: log,
+		Classical: true}) // Devices and apps get the proofs that the service fetches.
 }
 
 func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {

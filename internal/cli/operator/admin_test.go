@@ -174,6 +174,8 @@ func (a *adminTest) secondInstance() (*service.Config, string) {
 	login := signin.Settings{Endpoint: component.Endpoint{Listen: free[3], URL: "http://" + free[3]}, Issuer: a.OpOne.Issuer(),
 		PhoneApp: true}
 	cfg.Components = map[string]json.RawMessage{signin.Name: must(json.Marshal(login))}
+	a.expect("saving", cfg.Save(), reason.Accepted)
+	a.run(0, "copied a mirror of", "serve clone --config "+cfg.Path(service.ConfigName)+" --service "+a.OpOne.AdminFile())
 	s := must(service.Start(a.t.Context(), &cfg, daemon.Options{}))
 	a.t.Cleanup(func() { s.Stop() })
 	a.expect("starting", s.WaitReady(a.t.Context()), reason.Accepted)

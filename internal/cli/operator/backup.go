@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/internal/service/admin"
 )
 
 // databaseCommand completes a command that runs on the service's machine. It has --config, and a file as its argument.
@@ -76,6 +78,36 @@ verification of the audit trail reports the gap. The command needs the role admi
 		if err == nil {
 			cli.PrintLine(cmd.OutOrStdout(), "restored %s; start the service, which says whether changes are missing", file)
 		}
+		return err
+	})
+}
+
+func newClone() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "clone --config FILE --service ADMIN-FILE",
+		Short: "Give a new instance the mirror of a running one",
+		Long: `Copy a running instance's mirror of the ledger into the directory of a new instance, so that the new one need not read
+the whole log before it is ready. Run it before the new instance first starts. It needs the role admins.
+
+The mirror has no key and no secret. The command checks its position in the log against the new instance's trust policy,
+and trusts the running instance for its records.`,
+		Example: "  quorate serve clone --config new/service.json --service admin.json",
+	}
+	config := cmd.Flags().String("config", "", "the new instance's configuration file")
+	type cloned struct {
+		Entries uint64 `json:"entries"`
+	}
+	return adminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (out cloned, _ error) {
+		if err := cli.Needs(map[string]string{"config": *config}); err != nil {
+			return out, err
+		}
+		cfg, err := service.ReadConfig(*config)
+		if err == nil {
+			out.Entries, err = service.Clone(ctx, cfg, api)
+		}
+		return out, err
+	}, func(w io.Writer, out cloned) error {
+		_, err := fmt.Fprintf(w, "copied a mirror of %d log entries; start the new instance\n", out.Entries)
 		return err
 	})
 }

@@ -30,7 +30,7 @@ even if no node is reachable.`,
 	cmd.AddCommand(newEnrolmentCredential())
 	cmd.AddCommand(newCertificate())
 	cmd.AddCommand(newVendorRevocation())
-	cmd.AddCommand(newAudit(), newBackup(), newRestore())
+	cmd.AddCommand(newAudit(), newBackup(), newRestore(), newClone())
 	return cmd
 }
 

@@ -90,13 +90,26 @@ func (c *Client) Call(ctx context.Context, method, path string, in, out any) err
 			return err
 		}
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.file.URL, "/")+path, &body)
+	return c.do(ctx, c.http, method, path, &body, func(answer io.Reader) error {
+		if out == nil {
+			return nil
+		}
+		if err := json.NewDecoder(io.LimitReader(answer, maxResponse)).Decode(out); err != nil {
+			return fmt.Errorf("reading the service's answer: %w", err)
+		}
+		return nil
+	})
+}
+
+// do sends a request, and passes the body of a successful response to read.
+func (c *Client) do(ctx context.Context, via *http.Client, method, path string, body io.Reader, read func(io.Reader) error) error {
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.file.URL, "/")+path, body)
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+c.file.Token)
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := c.http.Do(req)
+	resp, err := via.Do(req)
 	if err != nil {
 		return fmt.Errorf("cannot reach the service: %w", err)
 	}
@@ -106,11 +119,6 @@ func (c *Client) Call(ctx context.Context, method, path string, in, out any) err
 		return problem.Read(resp)
 	case resp.StatusCode/100 != 2:
 		return fmt.Errorf("the service answers %s to %s %s; check the URL in the admin file", resp.Status, method, req.URL.Path)
-	case out == nil:
-		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponse)).Decode(out); err != nil {
-		return fmt.Errorf("reading the service's answer: %w", err)
-	}
-	return nil
+	return read(resp.Body)
 }

@@ -22,6 +22,9 @@ type object = map[string]any
 // describe returns the OpenAPI description of the routes.
 func (api *API) describe() object {
 	content := func(mediaType string, t reflect.Type) object {
+		if t == reflect.TypeFor[Stream]() {
+			return object{mediaStream: object{"schema": object{"type": "string", "format": "binary"}}}
+		}
 		return object{mediaType: object{"schema": schemaOf(t, nil)}}
 	}
 	paths := map[string]object{}

@@ -68,8 +68,12 @@ func (api *API) serve(w http.ResponseWriter, r *http.Request, route Route, in an
 		problem.Write(w, refusal(api.cfg.Log, r, err))
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
+	if stream, ok := out.(Stream); ok {
+		api.serveStream(w, r, stream)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
 }
 
