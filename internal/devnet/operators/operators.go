@@ -30,8 +30,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/client"
 )
 
-// startTimeout is how long the services have to become ready.
-const startTimeout = time.Minute
+// The services have startTimeout to become ready, and entryTimeout more for each log entry that they may have to read.
+const (
+	startTimeout = time.Minute
+	entryTimeout = 500 * time.Microsecond
+)
 
 // An Operator is an operator's running service. Its files are in DIR/services/NAME.
 type Operator struct {
@@ -78,17 +81,17 @@ func Variables(operators []*Operator) map[string]string {
 // all are ready. The first run creates the services. The result is in order of name. The functions in adjust may change
 // each configuration before its service starts.
 func Start(ctx context.Context, dir string, nodes []string, log *slog.Logger, adjust ...func(*service.Config)) ([]*Operator, error) {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
 	l := launcher{dir: dir, policy: filepath.Join(dir, bootstrap.PolicyName), nodes: nodes, log: log, adjust: adjust}
-	orgs, err := l.operators(ctx)
+	orgs, entries, err := l.operators(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the operators: %w", err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout+time.Duration(entries)*entryTimeout)
+	defer cancel()
 	operators, errs := make([]*Operator, len(orgs)), make([]error, len(orgs))
 	var wg sync.WaitGroup
 	for i, org := range orgs {
@@ -126,17 +129,24 @@ type launcher struct {
 
 func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir, "orgs", org, name) }
 
-func (l *launcher) operators(ctx context.Context) ([]client.Organisation, error) {
+// operators returns the operators that get a service, and the number of log entries.
+func (l *launcher) operators(ctx context.Context) ([]client.Organisation, uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
 	c, err := service.LedgerClient(l.nodes, l.policy, nil, server.Clock)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
+	}
+	_, head, err := c.Checkpoint(ctx)
+	if err != nil {
+		return nil, 0, err
 	}
 	orgs, err := c.Organisations(ctx)
 	slices.SortFunc(orgs, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
 	return slices.DeleteFunc(orgs, func(o client.Organisation) bool {
 		_, err := os.Stat(l.keyFile(o.Name, "service.key"))
 		return o.Roles&ledger.RoleOperator == 0 || err != nil
-	}), err
+	}), head.Size, err
 }
 
 func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operator, error) {
