@@ -7,8 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
 	"sync"
 	"time"
 
@@ -58,12 +56,8 @@ func startBare(ctx context.Context, web *http.Client) (*process, oidc.Client, er
 	if err != nil {
 		return nil, app, err
 	}
-	self, err := os.Executable()
+	cmd, err := selfCommand("serve-bare", addresses[0])
 	if err != nil {
-		return nil, app, err
-	}
-	cmd := exec.Command(self, "serve-bare", addresses[0])
-	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, app, err
 	}
 	app.Issuer = "http://" + addresses[0]

@@ -10,6 +10,7 @@ import (
 	"io"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,6 +34,7 @@ type bench struct {
 	generated        func(der []byte, key crypto.Signer) // if not nil, receives each new device, concurrently
 	kind             profile.KeyKind                     // of the devices' keys; the default is P-256
 	console          bool                                // runs the consoles, which would index the preloaded log during another measurement
+	tolerated        []reason.Code                       // verdicts that are no failure
 
 	ctx    context.Context
 	dir    string
@@ -51,9 +53,8 @@ func (b *bench) logf(format string, args ...any) {
 	fmt.Fprintf(b.log, "%6.1fs  %s\n", time.Since(b.begun).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// establish creates, preloads and starts the consortium.
-func (b *bench) establish() error {
-	b.begun = time.Now()
+// create writes the keys and the genesis block of a consortium whose quotas no benchmark reaches.
+func (b *bench) create() error {
 	g, err := bootstrap.ReadGenesisFile("", b.members)
 	if err != nil {
 		return err
@@ -63,10 +64,12 @@ func (b *bench) establish() error {
 			o.QuotaDay, o.QuotaTotal = 1e9, 1e9
 		}
 	}
+	return bootstrap.Create(filepath.Join(b.dir, "consortium"), g, time.Now())
+}
+
+// open reads what create has written.
+func (b *bench) open() (err error) {
 	dir := filepath.Join(b.dir, "consortium")
-	if err := bootstrap.Create(dir, g, time.Now()); err != nil {
-		return err
-	}
 	if b.signer, _, err = input.ReadSigner(filepath.Join(dir, "orgs", "acme-cells", "line.key")); err != nil {
 		return err
 	}
@@ -79,6 +82,18 @@ func (b *bench) establish() error {
 		return err
 	}
 	b.channel = genesis.Txs[0].ID
+	return nil
+}
+
+// establish creates, preloads and starts the consortium.
+func (b *bench) establish() (err error) {
+	b.begun = time.Now()
+	if err := b.create(); err != nil {
+		return err
+	}
+	if err := b.open(); err != nil {
+		return err
+	}
 	if err := b.fill(); err != nil {
 		return fmt.Errorf("preloading certificates: %w", err)
 	}
@@ -180,7 +195,7 @@ func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (ledger.Re
 			}
 		}
 		for _, v := range res.Verdicts {
-			if v.Code != want {
+			if v.Code != want && !slices.Contains(b.tolerated, v.Code) {
 				return res, fmt.Errorf("the verdict on an operation is %s, not %s", v.Code, want)
 			}
 		}

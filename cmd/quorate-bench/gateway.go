@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"text/tabwriter"
 	"time"
@@ -81,7 +82,7 @@ The tunnel needs root and strongSwan (see .ci/peers), and is left out without th
 	cmd.Flags().IntVar(&b.samples, "samples", 100, "devices to revoke")
 	cmd.Flags().IntVar(&b.turns, "turns", 7, "turns of the rate, one second each")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the figures as JSON")
-	cmd.AddCommand(&cobra.Command{Use: "process CONFIG", Hidden: true, Args: cli.Args(cobra.ExactArgs(1)), RunE: gatewayProcess})
+	cmd.AddCommand(&cobra.Command{Use: "process CONFIG BARE", Hidden: true, Args: cli.Args(cobra.ExactArgs(2)), RunE: gatewayProcess})
 	return cmd
 }
 
@@ -91,7 +92,7 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	bare, err := net.Listen("tcp", "127.0.0.1:0")
+	bare, err := net.Listen("tcp", args[1])
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func gatewayProcess(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if err = g.WaitReady(cmd.Context()); err == nil {
-		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare.Addr(), g.TLSProxyAddrs[0])
+		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare.Addr(), strings.Trim(fmt.Sprint(g.TLSProxyAddrs), "[]"))
 		_, err = io.Copy(io.Discard, cmd.InOrStdin())
 	}
 	return errors.Join(err, g.Stop())
@@ -253,15 +254,11 @@ func (b *gatewayBench) startGateway(nodes []string, backend string) (*exec.Cmd, 
 	if err != nil {
 		return nil, err
 	}
-	self, err := os.Executable()
+	process, err := selfCommand("gateway", "process", file, "127.0.0.1:0")
 	if err := errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
 		return nil, err
 	}
-	process := exec.CommandContext(b.ctx, self, "gateway", "process", file)
 	process.Stderr = b.log
-	if _, err := process.StdinPipe(); err != nil {
-		return nil, err
-	}
 	out, err := process.StdoutPipe()
 	if err == nil {
 		err = process.Start()

@@ -168,7 +168,7 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 	var begins []time.Time
 	var refused, disconnected, closed, reloaded []time.Duration
 	for _, c := range cells {
-		if err := b.awaitStatus(ctx, c, http.StatusOK); err != nil {
+		if err := awaitStatus(ctx, b.auth, c.cert.Leaf.Raw, http.StatusOK); err != nil {
 			return err
 		}
 		ended, err := b.connect(c.cert)
@@ -215,7 +215,7 @@ func (b *gatewayBench) revokeCell(ctx context.Context, c cell, events <-chan vic
 	var submitErr error
 	begin = time.Now()
 	submitting.Go(func() { _, submitErr = b.submit(0, c.revocation) })
-	err = b.awaitStatus(ctx, c, http.StatusForbidden)
+	err = awaitStatus(ctx, b.auth, c.cert.Leaf.Raw, http.StatusForbidden)
 	refused = time.Now()
 	submitting.Wait()
 	for err = errors.Join(err, submitErr); err == nil && b.lab != nil && closed.IsZero(); {
@@ -235,13 +235,13 @@ func (b *gatewayBench) revokeCell(ctx context.Context, c cell, events <-chan vic
 	return begin, refused, closed, err
 }
 
-// awaitStatus asks forward auth about a cell until it answers with a status.
-func (b *gatewayBench) awaitStatus(ctx context.Context, c cell, status int) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.auth, nil)
+// awaitStatus asks forward auth at an address about a certificate until it answers with a status.
+func awaitStatus(ctx context.Context, address string, der []byte, status int) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address, nil)
 	if err != nil {
 		return err
 	}
-	req.Header.Set(gateway.HeaderCertificate, url.PathEscape(string(certificatePEM(c.cert.Leaf.Raw))))
+	req.Header.Set(gateway.HeaderCertificate, url.PathEscape(string(certificatePEM(der))))
 	for ; ; time.Sleep(2 * time.Millisecond) {
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {

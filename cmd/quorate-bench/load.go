@@ -83,7 +83,11 @@ func (b *ocspBench) ask(method, host string, until time.Time) (n int, err error)
 	in := bufio.NewReaderSize(conn, 8<<10)
 	var out []byte
 	for ; n == 0 || time.Now().Before(until); n++ { // At least once, so that the rate is never zero.
-		out = appendRequest(out[:0], method, host, b.requests[rand.IntN(len(b.requests))])
+		next := rand.IntN(len(b.requests))
+		if b.asked != nil {
+			next = int(b.asked.Add(1)) % len(b.requests)
+		}
+		out = appendRequest(out[:0], method, host, b.requests[next])
 		if _, err := conn.Write(out); err != nil {
 			return n, err
 		}

@@ -37,7 +37,7 @@ func newBench() *cobra.Command {
 	cmd.SetFlagErrorFunc(cli.FlagError)
 	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchScenarios(),
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), newServe())
-	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newServeBare())
+	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(), newServeBare())
 	return cmd
 }
 

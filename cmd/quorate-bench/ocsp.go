@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"slices"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 
@@ -139,7 +140,8 @@ type ocspBench struct {
 	slice              time.Duration
 	profileFile        string
 
-	requests [][]byte // one DER request per certificate
+	requests [][]byte      // one DER request per certificate
+	asked    *atomic.Int64 // if not nil, the requests are sent in order, so that the responder has not cached them
 	plain    *http.Server
 	hosts    [2]string // of the responder and of the bare server
 	bodySize int

@@ -16,33 +16,52 @@ import (
 type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
+	output bytes.Buffer // read it only once the process has exited
+}
+
+// selfCommand returns a command that runs this program. Its standard input stays open until this process ends.
+func selfCommand(args ...string) (*exec.Cmd, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, args...)
+	_, err = cmd.StdinPipe()
+	return cmd, err
 }
 
 // startProcess starts cmd and waits until healthURL answers with status 200.
 func startProcess(ctx context.Context, cmd *exec.Cmd, web *http.Client, healthURL string) (*process, error) {
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
+	p := &process{cmd: cmd, exited: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = &p.output, &p.output
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &process{cmd: cmd, exited: make(chan struct{})}
 	go func() {
 		defer close(p.exited)
 		_ = cmd.Wait() // cmd.ProcessState has the result.
 	}()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for !healthy(ctx, web, healthURL) {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-p.exited:
-			return nil, fmt.Errorf("%s: %s", cmd.ProcessState, output.Bytes())
-		case <-ctx.Done():
-			p.stop()
-			return nil, fmt.Errorf("waiting for %s: %w: %s", healthURL, ctx.Err(), output.Bytes())
-		}
+	if err := p.await(ctx, healthURL, func() bool { return healthy(ctx, web, healthURL) }); err != nil {
+		return nil, err
 	}
 	return p, nil
+}
+
+// await polls until done reports true. If ctx ends first, it stops the process.
+func (p *process) await(ctx context.Context, what string, done func() bool) error {
+	for begin := time.Now(); !done(); {
+		select {
+		case <-time.After(20*time.Millisecond + time.Since(begin)/100): // Polling must not burden a long wait.
+		case <-p.exited:
+			return fmt.Errorf("%s: %s", p.cmd.ProcessState, p.output.Bytes())
+		case <-ctx.Done():
+			p.stop()
+			return fmt.Errorf("waiting for %s: %w: %s", what, ctx.Err(), p.output.Bytes())
+		}
+	}
+	return nil
 }
 
 func healthy(ctx context.Context, web *http.Client, url string) bool {

@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -127,12 +125,8 @@ func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, e
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
-	self, err := os.Executable()
+	cmd, err := selfCommand("serve", filepath.Join(o.Config.Dir, service.ConfigName))
 	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command(self, "serve", filepath.Join(o.Config.Dir, service.ConfigName))
-	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
 	s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/readyz")

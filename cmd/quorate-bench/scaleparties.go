@@ -1,0 +1,244 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/devnet"
+	"github.com/quorate-pki/quorate/internal/devnet/operators"
+	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/service"
+	"github.com/quorate-pki/quorate/ledger/client"
+)
+
+// A party is one program of the scale benchmark.
+type party struct {
+	name    string
+	dir     string       // has its data
+	address string       // at which it serves OCSP or forward auth
+	monitor string       // the address of /readyz
+	args    []string     // of the hidden command that runs it
+	prepare func() error // if not nil, creates its configuration unless that exists
+
+	process *process      // nil while it is stopped
+	spent   time.Duration // CPU time of its earlier processes
+}
+
+func (p *party) cpu() time.Duration {
+	if p.process == nil {
+		return p.spent
+	}
+	return p.spent + p.process.cpuTime()
+}
+
+// diskMB returns the size of the party's files.
+func (p *party) diskMB() (size float64) {
+	_ = filepath.Walk(p.dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil { // A compaction may have removed the file.
+			size += float64(info.Size()) / 1e6
+		}
+		return nil
+	})
+	return size
+}
+
+// memberProcess runs the only member of a consortium until standard input ends.
+func memberProcess(cmd *cobra.Command, args []string) error {
+	c, err := devnet.Open(args[0], bootstrap.QuietLog())
+	if err != nil {
+		return err
+	}
+	c.NoConsole = true
+	members, err := c.Start(cmd.Context(), args[1])
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, cmd.InOrStdin())
+	return errors.Join(err, server.StopAll(members))
+}
+
+// replicaProcess runs a replica until standard input ends.
+func replicaProcess(cmd *cobra.Command, args []string) error {
+	c, err := server.ReadConfig(args[0])
+	if err != nil {
+		return err
+	}
+	c.NoConsole, c.Limits.ClientRate = true, 1_000_000 // All simulated clients have one address.
+	cfg, err := c.MemberConfig()
+	if err != nil {
+		return err
+	}
+	devnet.ShareProcessors(1)
+	m, err := server.Start(cmd.Context(), cfg)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, cmd.InOrStdin())
+	return errors.Join(err, m.Stop())
+}
+
+func (b *scaleBench) parties() []*party {
+	return []*party{b.member, b.replica, b.service, b.gateway, b.light}
+}
+
+func (b *scaleBench) defineParties() error {
+	at := b.state.Addresses
+	b.member = &party{name: "member", dir: b.data(b.consortium.Set.Members[0].Name), address: at[0], monitor: at[0],
+		args: []string{"scale", "member", b.consortium.Dir, at[0]}}
+	b.replica = &party{name: "replica", dir: filepath.Join(b.dir, "replica"), address: at[1], monitor: at[1],
+		args: []string{"scale", "replica", filepath.Join(b.dir, "replica", "node.json")}, prepare: b.createReplica}
+	b.service = serviceParty("service", filepath.Join(b.consortium.Dir, "services", "op-one"), at[2])
+	b.service.prepare, b.bare = b.createService, at[7]
+	b.gateway, b.light = b.gatewayParty("gateway", at[3], at[4], b.bare), b.gatewayParty("light", at[5], at[6], "127.0.0.1:0")
+	c, err := b.clientOf(b.member, nil)
+	b.clients = []*client.Client{c}
+	return err
+}
+
+func (b *scaleBench) clientOf(node *party, via *http.Client) (*client.Client, error) {
+	return client.New(client.Config{Nodes: []string{"http://" + node.address}, Policy: b.consortium.Set.Policy(0), HTTP: via})
+}
+
+func (b *scaleBench) createReplica() error {
+	if _, err := os.Stat(b.replica.args[2]); err == nil {
+		return nil
+	}
+	_, err := server.InitReplica(b.ctx, b.replica.dir, []string{"http://" + b.member.address},
+		filepath.Join(b.consortium.Dir, bootstrap.PolicyName), b.replica.address)
+	return err
+}
+
+func serviceParty(name, dir, monitor string) *party {
+	return &party{name: name, dir: dir, monitor: monitor, args: []string{"serve", filepath.Join(dir, service.ConfigName)}}
+}
+
+// createService creates the services as "quorate up" does, and gives op-one's a monitor.
+func (b *scaleBench) createService() error {
+	if cfg, err := service.ReadConfig(b.service.args[1]); err == nil && cfg.Monitor != "" {
+		return nil
+	}
+	created, err := operators.Start(b.ctx, b.consortium.Dir, []string{"http://" + b.member.address}, bootstrap.QuietLog())
+	if err != nil {
+		return err
+	}
+	created[0].Config.Monitor = b.service.monitor
+	return errors.Join(operators.Stop(created), created[0].Config.Save())
+}
+
+func (b *scaleBench) gatewayParty(name, address, monitor, bare string) *party {
+	file := filepath.Join(b.dir, name+".json")
+	cfg := struct {
+		gateway.Config
+		Light bool `json:"light,omitempty"`
+	}{gateway.Config{Nodes: []string{"http://" + b.member.address}, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
+		State: name, Operator: "op-one", Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: address, Format: "nginx"}}, name == "light"}
+	cfg.Monitor = monitor
+	return &party{name: name, dir: filepath.Join(b.dir, name), address: address, monitor: monitor, args: []string{"gateway", "process", file, bare},
+		prepare: func() error {
+			data, err := json.Marshal(cfg)
+			return cmp.Or(err, os.WriteFile(file, data, 0o600))
+		}}
+}
+
+// start starts the parties that do not run, and waits until they are ready.
+func (b *scaleBench) start(parties ...*party) error {
+	for _, p := range parties {
+		if err := b.startOne(p); err != nil {
+			b.stop(p)
+			return fmt.Errorf("starting the %s: %w", p.name, err)
+		}
+	}
+	return nil
+}
+
+func (b *scaleBench) startOne(p *party) error {
+	if p.process != nil {
+		select {
+		case <-p.process.exited:
+			b.step.Failed[p.name+" process"] = fmt.Sprintf("%s: %.2000s", p.process.cmd.ProcessState, p.process.output.Bytes())
+		default:
+			return nil
+		}
+	}
+	if p.prepare != nil {
+		if err := p.prepare(); err != nil {
+			return err
+		}
+	}
+	cmd, err := selfCommand(p.args...)
+	if err != nil {
+		return err
+	}
+	if p.process, err = startProcess(b.ctx, cmd, http.DefaultClient, "http://"+p.monitor+"/healthz"); err != nil {
+		return err
+	}
+	return p.process.await(b.ctx, "readiness", func() bool {
+		isNode := p == b.member || p == b.replica
+		return healthy(b.ctx, http.DefaultClient, "http://"+p.monitor+"/readyz") && (!isNode || b.logSize(p) > 0)
+	})
+}
+
+// stop kills the parties that run, and records their peak memory.
+func (b *scaleBench) stop(parties ...*party) {
+	for _, p := range parties {
+		if p.process != nil {
+			peak := p.name + ".peak_mib"
+			b.step.Figures[peak], p.spent = max(b.step.Figures[peak], p.process.peakMiB()), p.cpu()
+			p.process.stop()
+			p.process = nil
+		}
+	}
+}
+
+// catchUp starts a follower if necessary, and waits until it has all that the member has now.
+func (b *scaleBench) catchUp(p *party) error {
+	_, head, err := b.clients[0].Checkpoint(b.ctx)
+	if err := cmp.Or(err, b.start(p)); err != nil {
+		return err
+	}
+	return p.process.await(b.ctx, "the end of the log", func() bool {
+		if p == b.replica {
+			return b.logSize(p) >= head.Size
+		}
+		return b.viewTime(p) >= float64(head.Time)
+	})
+}
+
+// logSize returns the number of log entries that a node serves, or 0 if it does not answer.
+func (b *scaleBench) logSize(node *party) uint64 {
+	if c, err := b.clientOf(node, nil); err == nil {
+		if _, head, err := c.Checkpoint(b.ctx); err == nil {
+			return head.Size
+		}
+	}
+	return 0
+}
+
+// viewTime returns the time of the ledger state that a daemon has, in Unix seconds, or 0 if it does not say.
+func (b *scaleBench) viewTime(p *party) float64 {
+	resp, err := (&http.Client{Timeout: time.Minute}).Get("http://" + p.monitor + "/metrics")
+	if err != nil {
+		return 0
+	}
+	defer resp.Body.Close()
+	page, _ := io.ReadAll(resp.Body) // A page that is cut short lacks the metric.
+	_, page, _ = bytes.Cut(page, []byte("\nquorate_view_timestamp_seconds "))
+	page, _, _ = bytes.Cut(page, []byte("\n"))
+	seconds, _ := strconv.ParseFloat(string(page), 64)
+	return seconds
+}
