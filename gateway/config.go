@@ -39,6 +39,7 @@ type Config struct {
 	MaxAge   string   `json:"max_age,omitempty"`  // such as "1h"
 	Operator string   `json:"operator,omitempty"` // short name of the organisation that runs the gateway
 	Rules    Rules    `json:"rules,omitempty"`
+	Light    bool     `json:"light,omitempty"` // keep a status snapshot instead of reading the log
 
 	TLSProxies  []TLSProxyConfig   `json:"tls_proxies,omitempty"`
 	ForwardAuth *ForwardAuthConfig `json:"forward_auth,omitempty"`
@@ -144,7 +145,27 @@ func (c *Config) Check() error {
 		}
 	}
 	_, err := c.maxAge()
-	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
+	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check(), c.checkLight())
+}
+
+// checkLight refuses what a light gateway cannot do, because it knows only the certificates that peers present.
+func (c *Config) checkLight() error {
+	var what string
+	switch {
+	case !c.Light:
+		return nil
+	case c.StrongSwan != nil:
+		what = "strongswan, which reports a peer's name and not its certificate"
+	case len(c.Hook) > 0:
+		what = "hook, which must hear of every revoked certificate"
+	case c.Files != nil:
+		what = "files, which needs the registrations of CAs from the log"
+	case c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy":
+		what = "the format envoy, which has only a hash of the certificate"
+	default:
+		return nil
+	}
+	return fmt.Errorf("a light gateway cannot use %s; remove that or light", what)
 }
 
 // CheckFiles checks the nodes' URLs, the trust policy and the certificates for TLS.

@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
@@ -25,14 +24,14 @@ const (
 // A connection is a peer's connection to a TLS proxy.
 type connection struct {
 	end         context.CancelCauseFunc // closes both sides without waiting
-	hash        ledger.Hash             // of the peer's certificate
-	certificate *mirror.Certificate     // as it was during the handshake
+	peer        mirror.Peer
+	certificate *mirror.Certificate // as it was during the handshake
 }
 
 // device returns what the connection counts against: its device, or the certificate of a peer that is not a device.
 func (c *connection) device() string {
 	if c.certificate.Serial == "" {
-		return string(c.hash[:])
+		return string(c.peer.Hash[:])
 	}
 	return c.certificate.DID + " " + c.certificate.Serial // An operator's network functions share its DID.
 }

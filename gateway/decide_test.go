@@ -215,7 +215,7 @@ func TestAmbiguousHeaders(t *testing.T) {
 		"rfc9440": {"", ":", "::", "QUJD", ":QUJD", ":QUJD:, :QUJD:"},
 	} {
 		for _, value := range values {
-			if _, ok := formats()[format].hash(value); ok {
+			if _, ok := formats()[format].hash(value, nil); ok {
 				t.Errorf("%s: %q was accepted", format, value)
 			}
 		}
@@ -228,9 +228,10 @@ func FuzzFormats(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data string) {
 		for name, format := range formats() {
-			format.hash(data)
+			format.hash(data, nil)
+			var der []byte
 			value := headerValues([]byte(data))[name]
-			if hash, ok := format.hash(value); data != "" && (!ok || hash != ledger.Sum([]byte(data))) {
+			if hash, ok := format.hash(value, &der); data != "" && (!ok || name != "envoy" && string(der) != data || hash != ledger.Sum([]byte(data))) {
 				t.Errorf("%s: %q was not decoded", name, value)
 			}
 		}

@@ -18,14 +18,15 @@ type format struct {
 	header string // in the canonical form of net/http
 	// hash returns the SHA-256 of the certificate in the header's value. It does not parse the certificate: all that the
 	// gateway knows about it comes from the ledger.
-	hash func(value string) (ledger.Hash, bool)
+	// If der is not nil, it receives the certificate, unless the format lacks that.
+	hash func(value string, der *[]byte) (ledger.Hash, bool)
 }
 
 // formats returns the values of ForwardAuthConfig.Format.
 func formats() map[string]format {
 	return map[string]format{
 		"nginx":   {HeaderCertificate, hashEscapedPEM},
-		"caddy":   {HeaderCertificate, func(value string) (ledger.Hash, bool) { return hashBase64([]byte(value)) }},
+		"caddy":   {HeaderCertificate, func(value string, der *[]byte) (ledger.Hash, bool) { return hashBase64([]byte(value), der) }},
 		"traefik": {"X-Forwarded-Tls-Client-Cert", hashTraefik},
 		"envoy":   {"X-Forwarded-Client-Cert", hashEnvoy},
 		"rfc9440": {"Client-Cert", hashByteSequence},
@@ -35,9 +36,12 @@ func formats() map[string]format {
 // certificateBuffer is enough for most certificates, so that nothing is allocated.
 type certificateBuffer [2048]byte
 
-func hashBase64(text []byte) (ledger.Hash, bool) {
+func hashBase64(text []byte, keep *[]byte) (ledger.Hash, bool) {
 	var buffer certificateBuffer
 	der, err := base64.StdEncoding.AppendDecode(buffer[:0], text) // The decoder skips line breaks.
+	if keep != nil {
+		*keep = append([]byte{}, der...)
+	}
 	return ledger.Sum(der), err == nil && len(der) > 0
 }
 
@@ -57,24 +61,24 @@ func unescape(out []byte, text string) []byte {
 }
 
 // hashEscapedPEM reads nginx's $ssl_client_escaped_cert.
-func hashEscapedPEM(value string) (ledger.Hash, bool) {
+func hashEscapedPEM(value string, der *[]byte) (ledger.Hash, bool) {
 	var buffer certificateBuffer
 	text, begins := bytes.CutPrefix(unescape(buffer[:0], value), []byte("-----BEGIN CERTIFICATE-----"))
 	text, ends := bytes.CutSuffix(bytes.TrimSpace(text), []byte("-----END CERTIFICATE-----"))
-	hash, ok := hashBase64(text)
+	hash, ok := hashBase64(text, der)
 	return hash, ok && begins && ends
 }
 
 // hashTraefik reads the client's chain, which is in base64 with commas in between. The client has proved only the key of
 // the first certificate.
-func hashTraefik(value string) (ledger.Hash, bool) {
+func hashTraefik(value string, der *[]byte) (ledger.Hash, bool) {
 	first, _, _ := strings.Cut(value, ",")
-	return hashBase64([]byte(first))
+	return hashBase64([]byte(first), der)
 }
 
 // hashEnvoy reads the field Hash, which Envoy always sets. A second one is from another hop, or from a name that the
 // client wrote into its own certificate, so it makes the value unusable.
-func hashEnvoy(value string) (hash ledger.Hash, ok bool) {
+func hashEnvoy(value string, _ *[]byte) (hash ledger.Hash, ok bool) {
 	_, rest, _ := strings.Cut(";"+value, ";Hash=")
 	digits, _, _ := strings.Cut(rest, ";")
 	sum, err := hex.DecodeString(digits)
@@ -85,9 +89,9 @@ func hashEnvoy(value string) (hash ledger.Hash, ok bool) {
 }
 
 // hashByteSequence reads base64 between colons (RFC 9440 section 2.1).
-func hashByteSequence(value string) (ledger.Hash, bool) {
+func hashByteSequence(value string, der *[]byte) (ledger.Hash, bool) {
 	text, begins := strings.CutPrefix(value, ":")
 	text, ends := strings.CutSuffix(text, ":")
-	hash, ok := hashBase64([]byte(text))
+	hash, ok := hashBase64([]byte(text), der)
 	return hash, ok && begins && ends
 }

@@ -7,12 +7,15 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
@@ -68,7 +71,7 @@ func (g *Gateway) listenForwardAuth() (err error) {
 	return err
 }
 
-// ServeHTTP answers 200 to admit a client, 403 to refuse it, and 503 if the view is stale or unreadable. It ignores
+// ServeHTTP answers 200 to admit a client, 403 to refuse it, and 503 if the view is stale or a lookup fails. It ignores
 // the method and the path, because proxies pass on those of the client's request.
 func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !f.authenticates(r.TLS) {
@@ -76,23 +79,33 @@ func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.refuse(w, reason.New(reason.ProxyNotAuthenticated, "its key is not in forward_auth.proxy_certificates"), "address", r.RemoteAddr)
 		return
 	}
-	var hash ledger.Hash
+	var peer mirror.Peer
+	var der *[]byte
+	if f.g.cfg.Light {
+		der, peer.Client = &peer.DER, forwardedClient(r.Header)
+	}
 	var ok bool
 	if values := r.Header[f.format.header]; len(values) == 1 {
-		hash, ok = f.format.hash(values[0])
+		peer.Hash, ok = f.format.hash(values[0], der)
 	}
 	if !ok {
 		f.refuse(w, reason.New(reason.PeerNoCertificate, ""), "header", f.format.header)
 		return
 	}
-	c, refusal := f.g.decide(hash)
+	c, refusal := f.g.decide(r.Context(), &peer)
 	if refusal != nil {
-		f.refuse(w, refusal, describe(hash, c)...)
+		f.refuse(w, refusal, describe(peer.Hash, c)...)
 		return
 	}
 	f.g.metrics.admitted.Inc()
 	h, values := w.Header(), []string{c.DID, c.Vendor, c.Serial}
 	h[HeaderDID], h[HeaderVendor], h[HeaderSerial] = values[0:1:1], values[1:2:2], values[2:3:3]
+}
+
+// forwardedClient returns the client whose address the proxy has added last to X-Forwarded-For.
+func forwardedClient(h http.Header) string {
+	list := strings.Join(h["X-Forwarded-For"], ",")
+	return share.Client(net.JoinHostPort(strings.TrimSpace(list[strings.LastIndex(list, ",")+1:]), "0"))
 }
 
 // authenticates reports whether a connection is from one of the proxies. It compares keys and builds no chain, because
@@ -108,7 +121,7 @@ func (f *forwardAuth) refuse(w http.ResponseWriter, refusal *reason.Error, attrs
 	f.g.logRefusal("refused a request", "forward_auth", refusal, attrs...)
 	w.Header().Set(HeaderReason, reason.Of(refusal.Code).Slug)
 	status := http.StatusForbidden
-	if slices.Contains([]reason.Code{reason.Stale, reason.FromTheFuture, reason.Internal}, refusal.Code) {
+	if slices.Contains([]reason.Code{reason.Stale, reason.FromTheFuture, reason.Internal, reason.PeerLookupFailed, reason.PeerLookupLimit}, refusal.Code) {
 		status = http.StatusServiceUnavailable
 	}
 	w.WriteHeader(status)

@@ -3,7 +3,7 @@
 // A [Gateway] runs next to such a program and keeps a verified local view of the ledger (package view). From that view
 // and its [Rules], it terminates mutual TLS for a TCP service, answers a proxy's forward-auth requests, terminates
 // strongSwan's IKE SAs, and runs a hook command. For software that reads files, it also keeps a CA bundle and CRLs
-// current. docs/guides/gateway has the recipes.
+// current. A light gateway keeps only a status snapshot. docs/guides/gateway has the recipes.
 package gateway
 
 import (
@@ -19,7 +19,6 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/mirror"
 	"github.com/quorate-pki/quorate/reason"
@@ -43,9 +42,20 @@ type Gateway struct {
 	rules        atomic.Pointer[Rules] // the current ones; cfg has those of the start
 	started      time.Time
 	http         *http.Client // fetches CRLs
-	view         *mirror.Mirror
+	source       source
+	view         *mirror.Mirror // the same as source, or nil in a light gateway
 	metrics      metrics
 	filesWritten atomic.Bool
+}
+
+// A source knows the standing of certificates. It is a mirror.Mirror or a mirror.Light.
+type source interface {
+	daemon.View
+	Find(ctx context.Context, p *mirror.Peer, now time.Time) (*mirror.Certificate, error)
+	Fresh(now time.Time) error
+	Size() uint64
+	Run(ctx context.Context)
+	Close() error
 }
 
 // A part is background work that acts on the view.
@@ -76,7 +86,7 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 			return nil, errors.Join(err, d.Stop())
 		}
 	}
-	g.metrics = newMetrics(d.Metrics, g.view)
+	g.metrics = newMetrics(d.Metrics, g.source)
 	d.Start()
 	return g, nil
 }
@@ -114,28 +124,34 @@ func (g *Gateway) openView() error {
 	if err != nil {
 		return err
 	}
-	g.view, err = mirror.Open(mirror.Config{Client: policy.Client(), Dir: filepath.Join(g.cfg.Path(g.cfg.State), "view"), MaxAge: maxAge,
-		Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.Log})
+	if state := g.cfg.Path(g.cfg.State); g.cfg.Light {
+		g.source, err = mirror.OpenLight(mirror.LightConfig{Client: policy.Client(), Dir: filepath.Join(state, "light"), MaxAge: maxAge,
+			Admits: func(c *mirror.Certificate) bool { return g.rules.Load().Decide(c, g.Now()) == nil }, Log: g.Log})
+	} else {
+		g.view, err = mirror.Open(mirror.Config{Client: policy.Client(), Dir: filepath.Join(state, "view"), MaxAge: maxAge,
+			Hooks: []mirror.Hook{{Name: hookName, Apply: index}}, Log: g.Log})
+		g.source = g.view
+	}
 	if err != nil {
 		return err
 	}
-	g.OnClose(g.view.Close)
-	g.Go(g.view.Run)
+	g.OnClose(g.source.Close)
+	g.Go(g.source.Run)
 	g.Go(policy.Run)
 	policy.Monitor(g.Daemon)
-	g.Follows(g.view)
+	g.Follows(g.source)
 	g.WatchDisk(g.cfg.Path(g.cfg.State))
 	g.Check("view", func(context.Context) error {
-		return cmp.Or(g.view.Fresh(g.Now()), daemon.CheckRecent(g.view.AsOf(), g.Now()))
+		return cmp.Or(g.source.Fresh(g.Now()), daemon.CheckRecent(g.source.AsOf(), g.Now()))
 	})
 	return nil
 }
 
-// decide looks a certificate up by the SHA-256 of its DER. It returns the certificate, which may be nil, and why the
+// decide looks a peer's certificate up. It returns the certificate, which may be nil, and why the
 // gateway refuses it, or nil.
-func (g *Gateway) decide(hash ledger.Hash) (*mirror.Certificate, *reason.Error) {
+func (g *Gateway) decide(ctx context.Context, p *mirror.Peer) (*mirror.Certificate, *reason.Error) {
 	now := g.Now()
-	c, err := g.view.Lookup(hash, now)
+	c, err := g.source.Find(ctx, p, now)
 	if err != nil {
 		return nil, asRefusal(err)
 	}
@@ -184,7 +200,7 @@ func (g *Gateway) runPart(ctx context.Context, p *part) {
 // WaitReady waits until the view is younger than max_age and the files, if any, are written. The program next to the
 // gateway can start then, although /readyz may still fail. WaitReady fails only if ctx ends.
 func (g *Gateway) WaitReady(ctx context.Context) error {
-	return waitUntil(ctx, func() bool { return g.view.Fresh(g.Now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load()) })
+	return waitUntil(ctx, func() bool { return g.source.Fresh(g.Now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load()) })
 }
 
 func waitUntil(ctx context.Context, done func() bool) error {

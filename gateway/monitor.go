@@ -15,17 +15,18 @@ type metrics struct {
 	refused  *prometheus.CounterVec
 }
 
-func newMetrics(registry prometheus.Registerer, v *mirror.Mirror) (m metrics) {
+func newMetrics(registry prometheus.Registerer, v source) (m metrics) {
 	with := promauto.With(registry)
 	m.admitted = with.NewCounter(prometheus.CounterOpts{Name: "quorate_gateway_admitted_total",
 		Help: "Requests and connections that were admitted."})
 	m.refused = with.NewCounterVec(prometheus.CounterOpts{Name: "quorate_gateway_refused_total",
 		Help: "Requests, connections and IKE SAs that were refused or ended."}, []string{"part", "reason"})
 	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_gateway_view_entries",
-		Help: "Log entries that the view covers."}, func() (size float64) {
-		_ = v.Read(func(s *mirror.State) error { size = float64(s.Size); return nil })
-		return size
-	})
+		Help: "Log entries that the view covers."}, func() float64 { return float64(v.Size()) })
+	if light, ok := v.(*mirror.Light); ok {
+		with.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_gateway_lookups_total",
+			Help: "Certificates that a light gateway has asked the nodes about."}, func() float64 { return float64(light.Lookups()) })
+	}
 	return m
 }
 

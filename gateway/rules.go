@@ -56,9 +56,9 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 	case c == nil:
 		return reason.New(reason.PeerNotPublished, "")
 	case c.Status == ledger.Suspended:
-		return reason.New(reason.PeerSuspended, "since %s", c.Since.Format(time.RFC3339))
+		return reason.New(reason.PeerSuspended, "%s", since(c))
 	case c.Status != ledger.Good:
-		return reason.New(reason.PeerRevoked, "since %s", c.Since.Format(time.RFC3339))
+		return reason.New(reason.PeerRevoked, "%s", since(c))
 	case now.Before(c.NotBefore) || now.After(c.NotAfter):
 		return reason.New(reason.PeerOutsideValidity, "it is valid from %s to %s", c.NotBefore.Format(time.RFC3339),
 			c.NotAfter.Format(time.RFC3339))
@@ -74,6 +74,14 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		code = reason.PeerDeactivated
 	}
 	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", c.Profile, c.Vendor, c.Holder, c.Zone)
+}
+
+// since says when a certificate was revoked or suspended. A light gateway does not know that.
+func since(c *mirror.Certificate) string {
+	if c.Since.IsZero() {
+		return ""
+	}
+	return "since " + c.Since.Format(time.RFC3339)
 }
 
 // coversKind reports whether a certificate matches the rule in the facts that never change.

@@ -29,6 +29,8 @@ const (
 	maxHandshakes = 4096
 	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
 	recheckInterval = 500 * time.Millisecond
+	// A light gateway finds revocations by such checks too. Both times together leave room within a second.
+	lightRecheckInterval, confirmTime = 200 * time.Millisecond, 500 * time.Millisecond
 )
 
 // A tlsProxy terminates mutual TLS in front of one backend. It keeps a connection open only while the gateway admits its
@@ -84,8 +86,8 @@ func (p *tlsProxy) serve(_ *daemon.Port, raw net.Conn) {
 	}
 	end(err) // An earlier cause stays.
 	cause, attrs := context.Cause(ctx), []any{"address", raw.RemoteAddr().String()}
-	if c.hash != (ledger.Hash{}) {
-		attrs = append(attrs, describe(c.hash, c.certificate)...)
+	if c.peer.Hash != (ledger.Hash{}) {
+		attrs = append(attrs, describe(c.peer.Hash, c.certificate)...)
 	}
 	if refusal, ok := errors.AsType[*reason.Error](cause); ok {
 		p.g.logRefusal(message, "tls_proxy", refusal, attrs...)
@@ -115,12 +117,12 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN
 	// This check gives a refused peer a TLS alert. It runs before the peer has proved its key, so it must grant nothing.
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		var refusal *reason.Error
-		c.hash = ledger.Sum(state.PeerCertificates[0].Raw)
-		if c.certificate, refusal = p.g.decide(c.hash); refusal != nil {
-			return refusal
+		der := state.PeerCertificates[0].Raw
+		c.peer.Hash, c.peer.DER, c.peer.Client = ledger.Sum(der), der, client
+		if p.g.cfg.Light { // Anybody can replay a certificate, and must not cause a lookup with it.
+			return nil
 		}
-		return nil
+		return p.admit(ctx, c)
 	}
 	limited := &limitedConn{Conn: raw, left: maxHandshakeBytes}
 	peer := tls.Server(limited, config)
@@ -136,8 +138,19 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 	} else if err != nil && !probe {
 		err = reason.New(reason.PeerHandshakeFailed, "%.200v", err)
 	}
-	limited.lifted = true
+	if limited.lifted = true; err == nil && p.g.cfg.Light {
+		err = p.admit(ctx, c)
+	}
 	return peer, err
+}
+
+// admit fills in a connection's certificate, and returns why the gateway refuses it.
+func (p *tlsProxy) admit(ctx context.Context, c *connection) error {
+	var refusal *reason.Error
+	if c.certificate, refusal = p.g.decide(ctx, &c.peer); refusal != nil {
+		return refusal
+	}
+	return nil
 }
 
 // A limitedConn fails once it has read a number of bytes, unless the limit is lifted.
@@ -165,7 +178,7 @@ func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) e
 	}
 	defer p.open.remove(device, c)
 	// A change since the handshake's check is seen here, and any later one by watch.
-	if _, refusal := p.g.decide(c.hash); refusal != nil {
+	if _, refusal := p.g.decide(ctx, &c.peer); refusal != nil {
 		return refusal
 	}
 	backend, err := onOwnStack(func() (duplex, error) { return p.dial(ctx, c.certificate, peer) })
@@ -182,8 +195,12 @@ func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) e
 func (p *tlsProxy) watch(ctx context.Context) {
 	var sweeps sync.WaitGroup
 	defer sweeps.Wait()
+	interval := recheckInterval
+	if p.g.cfg.Light {
+		interval = lightRecheckInterval
+	}
 	sweeps.Go(func() {
-		for ticks := time.Tick(recheckInterval); ; {
+		for ticks := time.Tick(interval); ; {
 			select {
 			case <-ctx.Done():
 				return
@@ -192,7 +209,7 @@ func (p *tlsProxy) watch(ctx context.Context) {
 			}
 		}
 	})
-	for from := uint64(0); ; {
+	for from := uint64(0); p.g.view != nil; {
 		changed := p.g.view.Changed()
 		_ = p.g.view.Read(func(s *mirror.State) error { // It fails only after Stop.
 			if s.LastChange >= from {
@@ -211,12 +228,23 @@ func (p *tlsProxy) watch(ctx context.Context) {
 
 // recheck decides again on the open connections of the given DIDs, or on all if the map is nil.
 func (p *tlsProxy) recheck(dids map[string]bool) {
+	atOnce, cancel := context.WithCancel(context.Background())
+	cancel() // One connection's lookup must not delay the others.
 	for _, c := range p.open.all() {
 		if dids == nil || dids[c.certificate.DID] {
-			if _, refusal := p.g.decide(c.hash); refusal != nil {
-				c.end(refusal)
+			if _, refusal := p.g.decide(atOnce, &c.peer); refusal != nil {
+				go p.confirm(c)
 			}
 		}
+	}
+}
+
+// confirm ends a connection unless a light gateway quickly learns that the device has a new identity or activation.
+func (p *tlsProxy) confirm(c *connection) {
+	ctx, cancel := context.WithTimeout(context.Background(), confirmTime)
+	defer cancel()
+	if _, refusal := p.g.decide(ctx, &c.peer); refusal != nil {
+		c.end(refusal)
 	}
 }
 

@@ -176,20 +176,9 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	if _, err := tx.Organisation(*effects.Owner); err != nil {
 		return err
 	}
-	origin := *effects
-	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time, origin.Serial = nil, nil, nil, nil, 0, ""
-	record := certificateRecord{Publication: publication{e.Index, ledger.Encode(origin)}, Profile: p.Profile,
-		Owner: *effects.Owner, CA: p.CA, Device: effects.Device, Serial: effects.SerialOf(cert),
-		NotBefore: e.Certificate.NotBefore, NotAfter: e.Certificate.NotAfter, Number: cert.Serial}
-	record.Zone = cert.Zone()
+	record := newCertificateRecord(e.Index, p, cert, effects)
 	if tx.limited() {
 		record.Device, record.CAKey = nil, effects.Voucher
-	}
-	if instance, ok := e.Certificate.Instance(); ok {
-		// The ledger ignores the instance id of a device, and the serial of a network function.
-		if effects.Device == nil || *effects.Device == ledger.Device(record.Owner, ledger.DeviceInstance, instance.String()) {
-			record.Serial, record.Instance = "", instance.String()
-		}
 	}
 	hash := ledger.Sum(p.Certificate)
 	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))

@@ -6,6 +6,8 @@
 // number of certificates, and it forgets those that expired more than [Retention] ago.
 //
 // Other packages can keep their own records in the same database with a [Hook], so that a program reads the log once.
+//
+// A [Light] gives the same answers from a status snapshot, and asks the nodes about each certificate that is new to it.
 package mirror
 
 import (
@@ -78,11 +80,12 @@ type Mirror struct {
 	at       progress  // as stored; only the sink uses it
 	pruned   time.Time // when expired records were last deleted; only the sink uses it
 
-	mu      sync.RWMutex
-	state   *State // nil after Close
-	asOf    time.Time
-	changed chan struct{}
-	users   sync.WaitGroup // calls of Read in progress
+	mu        sync.RWMutex
+	state     *State // nil after Close
+	asOf      time.Time
+	classical bool // state was verified under a classical trust policy
+	changed   chan struct{}
+	users     sync.WaitGroup // calls of Read in progress
 }
 
 // Open opens a mirror without contacting a node. It then answers from what the directory holds.
@@ -103,7 +106,7 @@ func Open(cfg Config) (*Mirror, error) {
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())
 	}
-	m.state, m.asOf = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf()
+	m.state, m.asOf, m.classical = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf(), !m.at.PostQuantum
 	m.follower = follow.New(follow.Config{Client: cfg.Client, Sink: sink{m}, Turn: cfg.Turn, Pause: cfg.Pause, Log: cfg.Log,
 		Reset: "delete " + cfg.Dir, EntriesOnly: true})
 	return m, nil
@@ -122,25 +125,29 @@ func (m *Mirror) load() error {
 		parts = append(parts, "CAs of "+m.cfg.Owner.String())
 	}
 	slices.Sort(parts)
-	contents := strings.Join(parts, "; ")
+	contents, kind := strings.Join(parts, "; "), postQuantum(m.cfg.Client)
 	var stored progress
 	switch found, err := load(m.db, []byte{keyProgress}, &stored); {
 	case err != nil:
 		return err
-	case found && stored.Contents == contents:
-		m.at = stored
+	case found && stored.Contents == contents && (stored.PostQuantum || !kind):
+		m.at, m.at.PostQuantum = stored, kind
 		return nil
-	case found && !m.cfg.Rebuild:
+	case found && stored.Contents != contents && !m.cfg.Rebuild:
 		return fmt.Errorf("it was built for %q, not for %q; name another directory", stored.Contents, contents)
 	case found:
-		m.cfg.Log.Info("rebuilding the mirror, because its configuration has changed", "from", stored.Contents, "to", contents)
+		m.cfg.Log.Info("rebuilding the mirror, because its configuration has changed", "from", stored.Contents, "to", contents,
+			"post_quantum", kind)
 		if err := m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync); err != nil {
 			return err
 		}
 	}
-	m.at = progress{Contents: contents}
+	m.at = progress{Contents: contents, PostQuantum: kind}
 	return nil
 }
+
+// postQuantum reports whether a client's trust policy is post-quantum. What it verified before that is not to be trusted.
+func postQuantum(c *client.Client) bool { return c.Trust().File().PostQuantum() }
 
 // Close waits for the calls of Read that are in progress, and closes the database.
 func (m *Mirror) Close() error {
@@ -157,11 +164,21 @@ func (m *Mirror) Close() error {
 }
 
 // AsOf returns the time at which a quorum attested that the log had no entries beyond the mirror. It is zero until the
-// mirror has reached the end of the log for the first time, and it never goes back.
+// mirror has reached the end of the log for the first time, and it never goes back. A switch to a post-quantum trust
+// policy is the exception, because the mirror then starts again.
 func (m *Mirror) AsOf() time.Time {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+	if m.classical && postQuantum(m.cfg.Client) {
+		return time.Time{}
+	}
 	return m.asOf
+}
+
+// Size returns the number of log entries that the mirror covers.
+func (m *Mirror) Size() (size uint64) {
+	_ = m.Read(func(s *State) error { size = s.Size; return nil }) // It fails only after Close.
+	return size
 }
 
 // Err returns why the last attempt to follow the log failed, or nil if it succeeded.
@@ -169,12 +186,13 @@ func (m *Mirror) Err() error { return m.follower.State().Err }
 
 // Fresh returns an error with the code reason.Stale if the mirror is older than MaxAge, or reason.FromTheFuture if the
 // clock is behind it. A caller must not admit anybody on a mirror that is not fresh. Call Fresh before Read.
-func (m *Mirror) Fresh(now time.Time) error {
-	asOf := m.AsOf()
+func (m *Mirror) Fresh(now time.Time) error { return fresh(m.AsOf(), now, m.cfg.MaxAge) }
+
+func fresh(asOf, now time.Time, maxAge time.Duration) error {
 	if asOf.IsZero() {
 		return reason.New(reason.Stale, "the view has not reached the end of the log yet")
 	}
-	return (&verify.Epoch{AsOf: asOf}).Fresh(now, m.cfg.MaxAge)
+	return (&verify.Epoch{AsOf: asOf}).Fresh(now, maxAge)
 }
 
 // Changed returns a channel that is closed when the mirror next applies log entries. To miss no change, call Changed
@@ -258,6 +276,9 @@ func (s sink) Apply(ctx context.Context, b *follow.Batch) error {
 
 // store applies whole blocks in one transaction, which is durable before any reader sees it.
 func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
+	if m.at.PostQuantum != postQuantum(m.cfg.Client) {
+		return errors.New("the kind of trust policy has changed") // The follower then calls Position.
+	}
 	next := m.at
 	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root
 	if b.Latest {
@@ -297,7 +318,7 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 func (m *Mirror) show() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asOf = m.at.asOf()
+	m.asOf, m.classical = m.at.asOf(), !m.at.PostQuantum
 	if old := m.state; old != nil && old.Size != m.at.Size {
 		m.state = newState(m.db.NewSnapshot(), &m.at, old)
 		old.release()

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -43,6 +44,7 @@ type progress struct {
 	LastChange    uint64      // State.LastChange
 	Consortium    string
 	Organisations map[ledger.OrgID]string // short names; replaced, never modified, because states share the map
+	PostQuantum   bool                    // only a post-quantum trust policy has verified the contents
 	Cuts          []cut                   // oldest first
 }
 
@@ -80,6 +82,25 @@ type certificateRecord struct {
 	NotAfter    int64
 	Number      []byte       // the content octets of the serial number
 	CAKey       *ledger.Hash // only in a limited mirror
+}
+
+func newPublication(index uint64, effects *ledger.Effects) publication {
+	origin := *effects
+	origin.Runs, origin.Namespaces, origin.Device, origin.Custodian, origin.Time, origin.Serial = nil, nil, nil, nil, 0, ""
+	return publication{index, ledger.Encode(origin)}
+}
+
+func newCertificateRecord(index uint64, p *ledger.Publish, cert *profile.Certificate, effects *ledger.Effects) certificateRecord {
+	r := certificateRecord{Publication: newPublication(index, effects), Profile: p.Profile, Owner: *effects.Owner, CA: p.CA,
+		Device: effects.Device, Serial: effects.SerialOf(cert), Zone: cert.Zone(), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter,
+		Number: slices.Clone(cert.Serial)}
+	if instance, ok := cert.Instance(); ok {
+		// The ledger ignores the instance id of a device, and the serial of a network function.
+		if effects.Device == nil || *effects.Device == ledger.Device(r.Owner, ledger.DeviceInstance, instance.String()) {
+			r.Serial, r.Instance = "", instance.String()
+		}
+	}
+	return r
 }
 
 type deviceRecord struct {

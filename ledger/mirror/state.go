@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // OperatorProfile is the Profile of a certificate for an operator's own names.
@@ -67,6 +68,7 @@ type State struct {
 	LastChange uint64 // log index of the newest entry that changed a published certificate or its device, or 0
 
 	snapshot      *pebble.Snapshot
+	statuses      *verify.Snapshot // takes the place of snapshot in a Light
 	organisations map[ledger.OrgID]string
 	cuts          []cut
 	users         atomic.Int64
@@ -83,7 +85,7 @@ type cache struct {
 func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
 	s := &State{Size: at.Size, Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
 		organisations: at.Organisations, cuts: at.Cuts}
-	if s.cache = new(cache); previous != nil && previous.LastChange == s.LastChange {
+	if s.cache = new(cache); previous != nil && previous.Size < s.Size && previous.LastChange == s.LastChange {
 		s.cache = previous.cache
 	}
 	s.users.Store(1) // the mirror itself
@@ -138,6 +140,17 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	if found, err := load(s.snapshot, hashKey(keyCertificate, hash), &r); !found {
 		return nil, err
 	}
+	var d deviceRecord
+	if r.Device != nil {
+		if err := loadNamed(s.snapshot, hashKey(keyDevice, *r.Device), &d); err != nil {
+			return nil, err
+		}
+	}
+	return s.describe(hash, &r, &d)
+}
+
+// describe combines a certificate's record with that of its device, if it has one, and with their statuses.
+func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord) (*Certificate, error) {
 	owner := s.organisations[r.Owner]
 	c := &Certificate{Hash: hash, Index: r.Publication.Index, Serial: r.Serial, Holder: owner, SerialNumber: serialNumber(r.Number),
 		NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC()}
@@ -154,12 +167,12 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	}
 	st, err := s.standing(r.Publication)
 	if err == nil && r.Device != nil {
-		st, err = s.addDevice(c, *r.Device, st)
+		st, err = s.addDevice(c, d, st)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if c.Status = st.Status; st.Status != ledger.Good {
+	if c.Status = st.Status; st.Status != ledger.Good && st.Since != 0 {
 		c.Since, c.Reason, c.cause = st.Since.Time(), st.Reason, st.Cause
 	}
 	if c.Serial == "" {
@@ -180,11 +193,7 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 
 // addDevice fills in the fields that come from the device's record. It returns the certificate's status, which for an
 // operator certificate is the worse of its own and its device's.
-func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (standing, error) {
-	var d deviceRecord
-	if err := loadNamed(s.snapshot, hashKey(keyDevice, device), &d); err != nil {
-		return own, err
-	}
+func (s *State) addDevice(c *Certificate, d *deviceRecord, own standing) (standing, error) {
 	c.Vendor, c.Holder = s.organisations[d.Vendor], s.organisations[d.Holder]
 	if c.Foreign = d.Foreign != ""; c.Foreign {
 		c.Vendor += "/" + d.Foreign
@@ -200,10 +209,10 @@ func (s *State) addDevice(c *Certificate, device ledger.Hash, own standing) (sta
 		return own, nil
 	}
 	c.Profile = profileName(d.Profile)
-	if independent, err := s.independent(&d); independent || err != nil {
+	if independent, err := s.independent(d); independent && c.Activation != ledger.Revoked || err != nil {
 		return own, err
 	}
-	identity, err := s.identity(&d)
+	identity, err := s.identity(d)
 	if identity.Status > own.Status {
 		own = identity
 	}
@@ -228,6 +237,9 @@ func (s *State) identity(d *deviceRecord) (standing, error) {
 
 // recorded returns the status that log entries gave to a publication or an activation by its index.
 func (s *State) recorded(index uint64) (standing, error) {
+	if s.statuses != nil {
+		return standing{Status: s.statuses.Status(index)}, nil
+	}
 	st := standing{Status: ledger.Good}
 	_, err := load(s.snapshot, indexKey(keyStatus, index), &st)
 	return st, err
@@ -236,7 +248,7 @@ func (s *State) recorded(index uint64) (standing, error) {
 // standing returns a publication's status with bulk revocations applied.
 func (s *State) standing(p publication) (standing, error) {
 	st, err := s.recorded(p.Index)
-	if err != nil || st.Status == ledger.Revoked || len(s.cuts) == 0 {
+	if err != nil || st.Status == ledger.Revoked || len(s.cuts) == 0 || s.statuses != nil {
 		return st, err
 	}
 	var origin ledger.Effects

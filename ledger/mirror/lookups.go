@@ -1,0 +1,420 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// A Light looks certificates up in batches. The nodes then get a fixed number of requests, however many strangers there
+// are, and a batch has room for more certificates than a gateway can complete handshakes for.
+const (
+	batchSize      = 256
+	batchPause     = 50 * time.Millisecond // between the starts of two batches
+	runningBatches = 3                     // a node serves four to one address
+	lookupSlots    = 2 * batchSize         // lookups that are queued or running
+	clientLookups  = 2 * lookupSlots       // those of one client, including the ones that wait for a slot
+	lookupTimeout  = 5 * time.Second
+	opinionTimeout = 2 * time.Second // for asking every node about a device
+	refusalTime    = 2 * time.Second // for which a refused certificate is not looked up again
+
+	// These limit a generation of [recent]. A device with one identity certificate weighs 5, and takes about 700 bytes.
+	admittedWeight, refusedWeight = 80_000, 10_000
+)
+
+// A Peer is a certificate that a client presented. Keep it for as long as the client is connected, because it holds on
+// to the certificate's records.
+type Peer struct {
+	Hash   ledger.Hash // SHA-256 of the DER
+	DER    []byte      // only a Light needs it
+	Client string      // lookups are shared fairly among clients; usually the address
+
+	watched atomic.Pointer[watched]
+}
+
+// watched is the result of a lookup. It does not change once the lookup has ended.
+type watched struct {
+	under       *knowledge
+	certificate *certificateRecord // nil if it is not published or the lookup failed
+	device      *deviceRecord
+	err         error
+	confirmed   int       // the number of the quorum's bulk revocations when every node was last asked about the device
+	retry       time.Time // until when a refusal stands without a new lookup
+}
+
+// A lookup is the search for one certificate, which all clients that present it wait for.
+type lookup struct {
+	hash   ledger.Hash
+	der    []byte
+	leave  func() // frees its slot
+	done   chan struct{}
+	result *watched
+}
+
+// Find is [Mirror.Lookup] for a peer.
+func (m *Mirror) Find(_ context.Context, p *Peer, now time.Time) (*Certificate, error) {
+	return m.Lookup(p.Hash, now)
+}
+
+// Find returns what the ledger says about a peer's certificate, or nil if no node shows that it is published. It asks the
+// nodes unless it knows the certificate, and waits for them until ctx ends. The error has a code of [Light.Fresh], or
+// reason.PeerOutsideValidity, reason.PeerLookupLimit or reason.PeerLookupFailed.
+func (l *Light) Find(ctx context.Context, p *Peer, now time.Time) (*Certificate, error) {
+	if err := l.Fresh(now); err != nil {
+		return nil, err
+	}
+	k, s := l.current()
+	w := p.watched.Load()
+	connected := w != nil
+	c, settled := l.evaluate(k, s, p.Hash, w)
+	if !settled {
+		l.mu.Lock()
+		w = cmp.Or(k.refused.get(p.Hash), k.admitted.get(p.Hash), w)
+		l.mu.Unlock()
+		k, s = l.current() // A lookup may have ended meanwhile.
+		c, settled = l.evaluate(k, s, p.Hash, w)
+	}
+	if !settled && (w == nil || time.Now().After(w.retry)) {
+		code, _ := reason.CodeOf(verify.Validity(p.DER, now))
+		switch {
+		case code == reason.BadCertificateFile || len(p.DER) > ledger.MaxCertificate:
+			return nil, nil
+		case code == reason.BeforeValidity || code == reason.AfterValidity:
+			return nil, reason.New(reason.PeerOutsideValidity, "")
+		}
+		w = l.await(ctx, p, connected)
+		k, s = l.current()
+		if newer, _ := l.evaluate(k, s, p.Hash, w); w.err == nil { // Otherwise the earlier refusal stands.
+			c = newer
+		}
+	}
+	if c == nil {
+		return nil, w.err
+	}
+	if w.err == nil {
+		p.watched.Store(w)
+	}
+	return c, nil
+}
+
+// evaluate returns the certificate that the records show in a state, or nil if they show none. The result is settled if
+// another lookup could not change the caller's decision.
+func (l *Light) evaluate(k *knowledge, s *State, hash ledger.Hash, w *watched) (c *Certificate, settled bool) {
+	if w == nil || w.under != k || w.certificate == nil || w.certificate.Device != nil && w.device == nil {
+		return nil, false
+	}
+	c, err := s.describe(hash, w.certificate, w.device)
+	switch {
+	case err != nil:
+		return nil, false
+	case s.statuses.Status(c.Index) != ledger.Good:
+		return c, true
+	case c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed != len(s.cuts):
+		// The quorum may have revoked an identity certificate that is newer than the records, or that a node left out.
+		if identity, _ := s.identity(w.device); identity.Status != ledger.Good && c.Status == ledger.Good {
+			return nil, false
+		}
+	}
+	return c, l.cfg.Admits(c)
+}
+
+// await joins or queues the lookup of a peer's certificate, and returns its result. A connected peer needs no slot,
+// because it was admitted before and strangers must not make it lose its connection.
+func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	l.mu.Lock()
+	x := l.pending[p.Hash]
+	l.mu.Unlock()
+	if x == nil {
+		x = &lookup{hash: p.Hash, der: p.DER, leave: func() {}, done: make(chan struct{})}
+		if !connected {
+			var err error
+			if x.leave, err = l.slots.Occupy(ctx, p.Client, nil); err != nil {
+				return &watched{err: reason.New(reason.PeerLookupLimit, "%v", err)}
+			}
+		}
+		x = l.enqueue(x)
+	}
+	select {
+	case <-x.done:
+		return x.result
+	case <-ctx.Done():
+		return &watched{err: reason.New(reason.PeerLookupFailed, "no node answered in time")}
+	}
+}
+
+// enqueue queues a lookup, or returns an equal one that is pending.
+func (l *Light) enqueue(x *lookup) *lookup {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if equal := l.pending[x.hash]; equal != nil {
+		x.leave()
+		return equal
+	}
+	l.pending[x.hash], l.queue = x, append(l.queue, x)
+	select {
+	case l.queued <- struct{}{}:
+	default:
+	}
+	return x
+}
+
+// runLookups starts batches until ctx ends.
+func (l *Light) runLookups(ctx context.Context) {
+	var batches sync.WaitGroup
+	defer batches.Wait()
+	for running := make(chan struct{}, runningBatches); ctx.Err() == nil; {
+		running <- struct{}{}
+		l.mu.Lock()
+		n := min(len(l.queue), batchSize)
+		batch := slices.Clone(l.queue[:n])
+		l.queue = slices.Delete(l.queue, 0, n)
+		l.mu.Unlock()
+		if n == 0 {
+			select {
+			case <-l.queued:
+			case <-ctx.Done():
+			}
+			<-running
+			continue
+		}
+		l.lookups.Add(uint64(n))
+		batches.Go(func() { l.runBatch(ctx, batch, func() { <-running }) })
+		sleep(ctx, batchPause)
+	}
+}
+
+// runBatch performs lookups. It calls next once only those are left for which one node's word is not enough.
+func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout+opinionTimeout)
+	defer cancel()
+	k, _ := l.current()
+	err := l.fetchCertificates(ctx, k, batch)
+	batch = l.finish(batch, err, false)
+	_, s := l.current()
+	if len(batch) > 0 {
+		err = l.fetchDevices(ctx, k, batch, l.cfg.Client)
+		batch = l.finish(batch, err, false)
+	}
+	next()
+	if len(batch) > 0 && len(l.nodes) > 1 {
+		err = l.fetchDevices(ctx, k, batch, l.nodes...)
+	}
+	for _, x := range batch {
+		if err == nil {
+			x.result.confirmed = len(s.cuts)
+		}
+	}
+	l.finish(batch, err, true)
+}
+
+// finish ends the lookups that have failed or are settled, or else all. It returns the others.
+func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
+	k, s := l.current()
+	return slices.DeleteFunc(batch, func(x *lookup) bool {
+		w := x.result
+		c, settled := l.evaluate(k, s, x.hash, w)
+		if !settled && !all && err == nil && w.certificate != nil && w.certificate.Device != nil {
+			return false
+		}
+		if cause := cmp.Or(w.err, err); c == nil && (cause != nil || w.certificate != nil) {
+			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cmp.Or(cause, errors.New("no node shows its device")))
+		}
+		to, from := &w.under.admitted, &w.under.refused
+		if c == nil || !l.cfg.Admits(c) {
+			to, from, w.retry = from, to, time.Now().Add(refusalTime)
+		}
+		l.mu.Lock()
+		from.remove(x.hash)
+		to.put(x.hash, w)
+		delete(l.pending, x.hash)
+		l.mu.Unlock()
+		x.leave()
+		close(x.done)
+		return true
+	})
+}
+
+// fetchCertificates fetches and verifies the publications of a batch.
+func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lookup) error {
+	var ders [][]byte
+	for _, x := range batch {
+		ders, x.result = append(ders, x.der), &watched{under: k}
+	}
+	size := l.Size()
+	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(e *verify.Epoch) error {
+		if e.Size < size {
+			return errors.New("the node is behind the snapshot")
+		}
+		return nil
+	})
+	records, newest, owners := make([]*certificateRecord, len(batch)), uint64(0), []ledger.OrgID{}
+	for i, r := range results {
+		if f := r.Found; f != nil {
+			records[i], batch[i].result.err = foundRecord(f, ders[i])
+			newest, owners = max(newest, f.Leaf), append(owners, *f.Effects.Owner)
+		} else if !r.Unknown() {
+			batch[i].result.err = r.Err
+		}
+	}
+	if err = cmp.Or(err, l.cover(ctx, k, newest, owners)); err != nil {
+		return err
+	}
+	for i, x := range batch {
+		x.result.certificate = records[i]
+	}
+	return nil
+}
+
+func foundRecord(f *client.Found, der []byte) (*certificateRecord, error) {
+	p := &ledger.Publish{Profile: f.Profile, Certificate: der}
+	if f.Effects.Evidence == ledger.EvidenceChain {
+		p.CA = new(ledger.Hash)
+	}
+	cert, err := p.Parse()
+	if err != nil {
+		return nil, err
+	}
+	return new(newCertificateRecord(f.Leaf, p, cert, &f.Effects)), nil
+}
+
+// fetchDevices fetches the devices that the publications name. A node can leave entries out but cannot invent any, so
+// the most complete answer wins. fetchDevices fails if no source answers.
+func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup, sources ...*client.Client) error {
+	var ids []ledger.Hash
+	for _, x := range batch {
+		ids = append(ids, *x.result.certificate.Device)
+	}
+	asking := ctx
+	if len(sources) > 1 {
+		var cancel context.CancelFunc
+		asking, cancel = context.WithTimeout(ctx, opinionTimeout)
+		defer cancel()
+	}
+	answers, errs := make([][]*client.Device, len(sources)), make([]error, len(sources))
+	var requests sync.WaitGroup
+	for i, c := range sources {
+		requests.Go(func() {
+			errs[i] = c.Retry(asking, func() (err error) { answers[i], err = c.Devices(asking, ids); return err })
+		})
+	}
+	if requests.Wait(); !slices.Contains(errs, nil) {
+		return errs[0]
+	}
+	best, newest, names := make([]*deviceRecord, len(batch)), uint64(0), []ledger.OrgID{}
+	for _, devices := range answers {
+		for i, d := range devices {
+			if d == nil || d.ID != ids[i] {
+				continue
+			}
+			w := batch[i].result
+			if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), cmp.Or(best[i], w.device).extent()) > 0 {
+				best[i], newest, names = r, max(newest, r.extent()[0], r.Activation), append(names, d.Owner, d.Holder)
+			}
+		}
+	}
+	if err := l.cover(ctx, k, newest, names); err != nil {
+		return err
+	}
+	for i, x := range batch {
+		x.result.device = cmp.Or(best[i], x.result.device)
+	}
+	return nil
+}
+
+// newDeviceRecord returns what a node's answer proves about the device of a certificate.
+func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
+	r := &deviceRecord{Vendor: d.Owner, Profile: d.Profile, Activation: d.ActivationLeaf, Independent: d.Independent}
+	// Every change of holder revokes the activation and the operator certificates, so these prove the holder.
+	if c.Profile == ledger.OperatorProfile {
+		r.Holder = c.Owner
+	} else if d.ActivationLeaf != 0 {
+		r.Holder = d.Holder
+	}
+	if d.Foreign {
+		r.Foreign = d.Vendor
+	}
+	for _, identity := range d.Certificates {
+		r.Identities = append(r.Identities, newPublication(identity.Leaf, &identity.Effects))
+	}
+	return r
+}
+
+// extent orders the records of one device. A complete and current record is never less than another.
+func (d *deviceRecord) extent() []uint64 {
+	if d == nil {
+		return nil
+	}
+	return []uint64{d.Identities[len(d.Identities)-1].Index, d.Activation, uint64(len(d.Identities))}
+}
+
+// cover makes sure that the Light has the status of a log index, unless that is 0, and the names of organisations.
+func (l *Light) cover(ctx context.Context, k *knowledge, index uint64, organisations []ledger.OrgID) error {
+	for _, id := range organisations {
+		if _, s := l.current(); s.organisations[id] != "" {
+			continue
+		}
+		org, err := l.cfg.Client.OrganisationOf(ctx, id)
+		if err != nil {
+			return err
+		}
+		l.mu.Lock()
+		names := map[ledger.OrgID]string{id: org.Name}
+		maps.Copy(names, k.names)
+		k.names = names
+		l.mu.Unlock()
+	}
+	l.mu.Lock()
+	covered := k.updated && index < k.snapshot.Size
+	l.mu.Unlock()
+	if covered || index == 0 {
+		return nil
+	}
+	return l.update(ctx, index+1)
+}
+
+// recent remembers the records that were used last, in two generations of limited weight.
+type recent struct {
+	young, old    map[ledger.Hash]*watched
+	weight, limit int // of young
+}
+
+func (r *recent) get(hash ledger.Hash) *watched {
+	if w := r.old[hash]; w != nil {
+		r.put(hash, w)
+	}
+	return r.young[hash]
+}
+
+func (r *recent) put(hash ledger.Hash, w *watched) {
+	if r.remove(hash); r.young == nil || r.weight >= r.limit {
+		r.young, r.old, r.weight = map[ledger.Hash]*watched{}, r.young, 0
+	}
+	r.young[hash], r.weight = w, r.weight+w.weight()
+}
+
+func (r *recent) remove(hash ledger.Hash) {
+	if w := r.young[hash]; w != nil {
+		r.weight -= w.weight()
+	}
+	delete(r.young, hash)
+	delete(r.old, hash)
+}
+
+func (w *watched) weight() int {
+	if w.device == nil {
+		return 4
+	}
+	return 4 + len(w.device.Identities)
+}
