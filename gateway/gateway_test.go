@@ -77,9 +77,13 @@ func (r *running) file(name string) string {
 }
 
 // ask returns forward auth's status and headers in one line.
-func (r *running) ask(der []byte) string {
+func (r *running) ask(der []byte) string { return r.askFrom("", der) }
+
+// askFrom is like ask, with a value for X-Forwarded-For.
+func (r *running) askFrom(addresses string, der []byte) string {
 	req := must(http.NewRequest(http.MethodGet, "http://"+r.ForwardAuthAddr.String(), nil))
 	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(der))
+	req.Header.Set("X-Forwarded-For", addresses)
 	resp := must(http.DefaultClient.Do(req))
 	resp.Body.Close()
 	fields := []string{resp.Status[:3]}

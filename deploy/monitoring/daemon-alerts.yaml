@@ -21,6 +21,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not follow the log, so it misses revocations"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratenotfollowing
+      - alert: QuorateLookupsRefused
+        expr: rate(quorate_gateway_refused_total{reason=~"peer-lookup-.*"}[5m]) > 0
+        for: 10m
+        annotations:
+          summary: "The light gateway {{ $labels.instance }} refuses new devices with {{ $labels.reason }}"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratelookupsrefused
       - alert: QuorateExpiresSoon
         expr: >-
           quorate_expiry_timestamp_seconds{renewal="manual",kind!="tls_certificate"} - time() < 30 * 86400

@@ -77,6 +77,9 @@ tests:
       - {series: 'quorate_ready{job="quorate-NotReady",instance="good",check="view"}', values: '1x40'}
       - {series: 'quorate_ready{job="quorate-NotReady",instance="bad",check="database"}', values: '1x40'}
       - {series: 'quorate_ready{job="quorate-NotReady",instance="good",check="database"}', values: '0x40'}
+      - {series: 'quorate_gateway_refused_total{job="quorate-LookupsRefused",instance="bad",reason="peer-lookup-limit"}', values: '0+1x40'}
+      - {series: 'quorate_gateway_refused_total{job="quorate-LookupsRefused",instance="good",reason="peer-lookup-limit"}', values: '7x40'}
+      - {series: 'quorate_gateway_refused_total{job="quorate-LookupsRefused",instance="good",reason="peer-revoked"}', values: '0+1x40'}
       - {series: 'quorate_log_following{job="quorate-NotFollowing",instance="bad",channel="a"}', values: '0x40'}
       - {series: 'quorate_log_following{job="quorate-NotFollowing",instance="good",channel="a"}', values: '1x40'}
       - {series: 'quorate_view_timestamp_seconds{job="quorate-NotFollowing",instance="bad",channel="b"}', values: '0x40'}
@@ -211,6 +214,8 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateDown",alertstate="firing",job="quorate-Down"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateNotReady",alertstate="firing",job="quorate-NotReady"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateLookupsRefused",alertstate="firing",job="quorate-LookupsRefused"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateNotFollowing",alertstate="firing",job="quorate-NotFollowing"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}

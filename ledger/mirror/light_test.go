@@ -1,0 +1,51 @@
+package mirror_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/mirror"
+)
+
+// TestPolicyBecomesPostQuantum replaces the policy of a mirror and a Light that are open.
+func TestPolicyBecomesPostQuantum(t *testing.T) {
+	type view interface {
+		Find(context.Context, *mirror.Peer, time.Time) (*mirror.Certificate, error)
+		Run(context.Context)
+	}
+	n := devnettest.Start(t, 1)
+	d := n.Publish(t, "ACME-A")
+	full := must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
+	defer full.Close()
+	views := []view{full, must(mirror.OpenLight(mirror.LightConfig{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour,
+		Admits: func(*mirror.Certificate) bool { return true }}))}
+	peer := &mirror.Peer{Hash: ledger.Sum(d.DER), DER: d.DER}
+	runUntilFound := func() {
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for _, v := range views {
+			running.Go(func() { v.Run(ctx) })
+			for tick := time.Tick(10 * time.Millisecond); ; <-tick {
+				if c, err := v.Find(ctx, peer, time.Now()); c != nil {
+					break
+				} else if ctx.Err() != nil {
+					t.Fatalf("%T does not find the certificate: %v", v, err)
+				}
+			}
+		}
+	}
+	runUntilFound()
+	check(t, n.Client.UsePostQuantum(t.Context()))
+	for _, v := range views {
+		if c, err := v.Find(t.Context(), peer, time.Now()); c != nil || err == nil {
+			t.Errorf("%T still answers from what it verified under the classical policy", v)
+		}
+	}
+	runUntilFound()
+}
