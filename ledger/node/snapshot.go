@@ -79,6 +79,12 @@ func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
 	var body bytes.Buffer
 	zip := gzip.NewWriter(&body)
 	w := bufio.NewWriterSize(zip, 64<<10)
+	written := uint64(0)
+	padTo := func(number uint64) { // A chunk in which no entry has a status has no record.
+		for ; written < number; written++ {
+			w.Write(make([]byte, ledger.ChunkSize))
+		}
+	}
 	for rec, err := range records(v.snap, ledger.RecordChunk, nil, nil) {
 		if err != nil {
 			return nil, err
@@ -86,8 +92,11 @@ func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
+		padTo(binary.BigEndian.Uint64(rec.Key))
 		w.Write(rec.Value) // Writes to memory cannot fail.
+		written++
 	}
+	padTo(v.state.Chunks().Len())
 	w.Flush()
 	zip.Close()
 	c.root, c.body = v.state.Chunks().Root(), body.Bytes()
@@ -156,7 +165,7 @@ func changedKey(size uint64) []byte {
 	return append([]byte(layout.ChangedPrefix), state.Uint64Key(size)...)
 }
 
-// changedChunks returns the numbers of the chunks that were written after the tree had size entries, in order. If size
+// changedChunks returns the numbers of the chunks that were added or written after the tree had size entries, in order. If size
 // lies within a part that the node fetched as a whole, that includes all chunks of that part.
 func (v *view) changedChunks(size uint64) ([]uint64, error) {
 	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: changedKey(size + 1), UpperBound: after([]byte(layout.ChangedPrefix))})
@@ -165,6 +174,11 @@ func (v *view) changedChunks(size uint64) ([]uint64, error) {
 	}
 	defer it.Close()
 	changed, read := map[uint64]bool{}, 0
+	for number := ledger.Chunks(max(size, 1) - 1); number < v.state.Chunks().Len(); number++ { // No status may be set in a new chunk.
+		if changed[number] = true; len(changed) > maxUpdateChunks {
+			return nil, ledger.ErrNotFound
+		}
+	}
 	for ok := it.First(); ok; ok = it.Next() {
 		for list := it.Value(); len(list) >= 8; list = list[8:] {
 			changed[binary.BigEndian.Uint64(list)] = true
