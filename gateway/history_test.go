@@ -157,7 +157,7 @@ func TestLightDecidesLikeFull(t *testing.T) {
 		add(name+"/op", op, "yes yes")
 	}
 	der := func(name string) []byte { return certs[name].der }
-	add("in stock", h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-STOCK", devices["kept"].Key.Public(), "").Certificates[0].DER, "yes no")
+	add("in stock", h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-STOCK", devnettest.NewKey(t).Public(), "").Certificates[0].DER, "yes no")
 	unproven := h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-UNPROVEN", devnettest.NewKey(t).Public(), "op-one")
 	add("unproven", unproven.Certificates[0].DER, "yes yes")
 	h.activate(der("unproven"), false)

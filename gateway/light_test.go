@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
@@ -39,7 +40,7 @@ func honest(_ string, answer []byte) []byte { return answer }
 func newLiar(t *testing.T, node string) *liar {
 	l := new(liar)
 	l.lie(honest)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		req := must(http.NewRequestWithContext(r.Context(), r.Method, node+r.URL.RequestURI(), bytes.NewReader(body)))
 		req.Header = r.Header
@@ -53,15 +54,15 @@ func newLiar(t *testing.T, node string) *liar {
 		w.WriteHeader(resp.StatusCode)
 		w.Write((*l.edit.Load())(strings.TrimPrefix(r.URL.Path, "/v1/main"), answer))
 	}))
-	t.Cleanup(server.Close)
-	l.url = server.URL
+	t.Cleanup(proxy.Close)
+	l.url = proxy.URL
 	return l
 }
 
-// replace returns a lie that gives one answer to all requests below a path.
-func replace(prefix string, with []byte) func(string, []byte) []byte {
+// replace returns a lie that gives one answer to all requests for a path, or to all if that is "/".
+func replace(target string, with []byte) func(string, []byte) []byte {
 	return func(path string, answer []byte) []byte {
-		if strings.HasPrefix(path, prefix) {
+		if path == target || target == "/" {
 			return with
 		}
 		return answer
@@ -133,7 +134,7 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 			if c.alone == "503 stale" {
 				alone.awaitFailure(t)
 			} else {
-				h.await(alone)
+				check(t, alone.WaitReady(t.Context()))
 			}
 			if got := alone.ask(c.der); strings.HasPrefix(got, "200") {
 				t.Fatalf("the gateway believed the lie: %s", got)
@@ -195,7 +196,7 @@ func TestLightAdmitsACertificateThatIsNewerThanItsSnapshot(t *testing.T) {
 	t.Parallel()
 	h := newHistory(t)
 	g := start(t, h.config(acmeCells, h.Nodes...))
-	h.await(g)
+	h.await(g)         // No entry has a status yet.
 	for i := range 5 { // The gateway pauses after each update, so most of these are ahead of it.
 		wantIn(t, g.ask(h.Publish(t, fmt.Sprint("ACME-", i)).DER), "200")
 	}
@@ -322,4 +323,18 @@ func TestSwitchToPostQuantum(t *testing.T) {
 		l.lie(replace("/", nil))
 		check(t, start(t, cfg).WaitReady(t.Context()))
 	}
+}
+
+func TestLightFollowsAReplica(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t)
+	d, op := h.enrol("ACME-A", false)
+	file := must(server.InitReplica(t.Context(), t.TempDir(), h.Nodes, h.Policy, "127.0.0.1:0"))
+	replica := must(server.Start(t.Context(), must(must(server.ReadConfig(file)).MemberConfig())))
+	t.Cleanup(func() { check(t, replica.Stop()) })
+	g := start(t, h.config(gateway.Rule{Holders: []string{"op-one"}}, replica.URL))
+	g.wantEventually(t, op, "200")
+	g.wantEventually(t, selfIssue("ACME-B", d.Key), "403 peer-not-published")
+	h.cut(d.Leaf, h.vendor...)
+	g.wantEventually(t, op, "403 peer-revoked")
 }

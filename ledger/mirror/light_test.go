@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // TestPolicyBecomesPostQuantum replaces the policy of a mirror and a Light that are open.
@@ -48,4 +49,23 @@ func TestPolicyBecomesPostQuantum(t *testing.T) {
 		}
 	}
 	runUntilFound()
+}
+
+// TestSnapshotsWithEmptyChunks follows a log with a range of 1,024 entries of which none has a status.
+func TestSnapshotsWithEmptyChunks(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	previous := must(n.Client.Snapshot(t.Context(), nil, nil))
+	d := n.Publish(t, "ACME-A")
+	var bodies [][]byte
+	for range ledger.MaxOperations / 2 {
+		for _, action := range []ledger.Action{ledger.Suspend, ledger.Resume} {
+			bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, change(d, action, ledger.ScopeCertificate)))
+		}
+	}
+	must(n.Client.Operate(t.Context(), bodies, ledger.EachAlone, time.Now(), n.AdminKeys(t, "acme-cells")...))
+	for _, from := range []*verify.Snapshot{previous, nil} {
+		if s := must(n.Client.Snapshot(t.Context(), from, nil)); s.Leaf <= ledger.ChunkLeaves || s.Status(d.Leaf) != ledger.Good {
+			t.Errorf("the snapshot covers %d entries, and the device is %s", s.Leaf, s.Status(d.Leaf))
+		}
+	}
 }
