@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/internal/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
@@ -144,4 +145,23 @@ func testRevocation(t *testing.T, db *sql.DB) {
 	if w.check("again", w.two, bob, reason.CredentialRevoked); w.ledger.Requests() != requests {
 		t.Error("an unchanged list was published again")
 	}
+}
+
+func TestRestoreEndsAllCredentials(t *testing.T) {
+	db := storetest.SQLite(t)
+	w, ctx := newWorld(t, db, 0), t.Context()
+	restore := func() {
+		expect(t, "the restore", store.Transact(ctx, db, func(tx *store.Tx) error { return AfterRestore(ctx, tx, w.one.cfg.Secrets, w.now()) }), 0)
+		expect(t, "publishing", w.two.publish(ctx), 0)
+	}
+	if restore(); must(w.one.readAnchor()).Version != 0 {
+		t.Error("a service that has issued nothing publishes a key")
+	}
+	w.issue(w.one, w.alice, 1)
+	old := w.one.jwk(must(w.one.readKeys(ctx))[0]).KeyID
+	must(db.ExecContext(ctx, `DELETE FROM credentials`)) // The backup has neither the credential nor its revocation.
+	if restore(); must(w.one.readAnchor()).key("op-one", old) != nil {
+		t.Error("the ledger still has the key from before the restore")
+	}
+	w.issue(w.one, w.alice, 1)
 }

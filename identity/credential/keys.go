@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/internal/store/secrets"
 )
 
 const (
@@ -52,7 +53,7 @@ func activeKey(keys []signingKey, now time.Time) signingKey {
 func (i *Issuer) publishedKey(ctx context.Context, now time.Time) (signingKey, error) {
 	keys, err := i.readKeys(ctx)
 	if err == nil && len(keys) == 0 {
-		if err = i.addKey(ctx, 1, now); err == nil {
+		if err = addKey(ctx, i.cfg.DB, i.cfg.Secrets, 1, now); err == nil {
 			keys, err = i.readKeys(ctx)
 		}
 	}
@@ -76,7 +77,7 @@ func (i *Issuer) rotate(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if newest := keys[len(keys)-1]; now.Sub(newest.activeFrom) >= keyLifetime-keyNotice {
-		if err := i.addKey(ctx, newest.generation+1, now.Add(keyNotice)); err != nil {
+		if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, newest.generation+1, now.Add(keyNotice)); err != nil {
 			return err
 		}
 	}
@@ -104,15 +105,25 @@ func (i *Issuer) ReplaceKey(ctx context.Context) error {
 		return err
 	}
 	next := keys[len(keys)-1].generation + 2 // Another instance may be adding the one in between.
-	if err := i.addKey(ctx, next, i.cfg.Now()); err != nil {
+	if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, next, i.cfg.Now()); err != nil {
 		return err
 	}
 	_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_keys WHERE generation < $1`, next)
 	return cmp.Or(err, i.publish(ctx))
 }
 
+// AfterRestore disconnects all wallets and replaces the keys, which ends every credential. A restored database does not
+// know which tokens were used since its backup, nor which credentials were issued or revoked.
+func AfterRestore(ctx context.Context, tx *store.Tx, vault *secrets.Store, now time.Time) error {
+	tx.Change(`DELETE FROM credential_wallets`)
+	if tx.Change(`UPDATE credentials SET did = NULL`); !tx.Change(`DELETE FROM credential_keys`) {
+		return nil
+	}
+	return addKey(ctx, tx, vault, 1, now)
+}
+
 // addKey generates a key that signs from the start of a day, unless another instance was faster.
-func (i *Issuer) addKey(ctx context.Context, generation int64, day time.Time) error {
+func addKey(ctx context.Context, db store.Querier, vault *secrets.Store, generation int64, day time.Time) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -121,11 +132,11 @@ func (i *Issuer) addKey(ctx context.Context, generation int64, day time.Time) er
 	if err != nil {
 		return err
 	}
-	if scalar, err = i.cfg.Secrets.Encrypt(ctx, i.cfg.DB, keyColumn, generation, scalar); err != nil {
+	if scalar, err = vault.Encrypt(ctx, db, keyColumn, generation, scalar); err != nil {
 		return err
 	}
-	_, err = i.cfg.DB.ExecContext(ctx, `INSERT INTO credential_keys (generation, active_from, private_key) VALUES ($1, $2, $3)
-		ON CONFLICT DO NOTHING`, generation, day.Truncate(oneDay).UnixMilli(), scalar)
+	_, err = store.Collect(ctx, db, store.Single[int64], `INSERT INTO credential_keys (generation, active_from, private_key) VALUES ($1, $2, $3)
+		ON CONFLICT DO NOTHING RETURNING generation`, generation, day.Truncate(oneDay).UnixMilli(), scalar)
 	return err
 }
 

@@ -126,6 +126,3 @@ func (i *Issuer) Holdings(ctx context.Context, did string) (wallets, credentials
 		(SELECT count(*) FROM credentials WHERE did = $1 AND expires > $2)`, did, i.cfg.Now().UnixMilli(), grantRefresh).Scan(&wallets, &credentials)
 	return wallets, credentials, err
 }
-
-// DisconnectWallets ends every connection. After a restore, the database has tokens that were used or revoked since.
-func DisconnectWallets(tx *store.Tx) { tx.Change(`DELETE FROM credential_wallets`) }

@@ -35,7 +35,7 @@ type KeeperConfig struct {
 	// Shared says that the database can be replaced while the service runs. Keeper.Admit then queries it on every call.
 	Shared bool
 	// OnRestore, which may be nil, runs in the transaction that marks the database as restored.
-	OnRestore func(*store.Tx)
+	OnRestore func(context.Context, *store.Tx) error
 }
 
 // A Keeper anchors a trail on the ledger, applies its retention, and notices a restored database. Every instance of a

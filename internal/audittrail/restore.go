@@ -126,7 +126,7 @@ func (k *Keeper) inspect(ctx context.Context) (s state, _ error) {
 	if v.lostTo <= s.lostTo || s.accepted > v.latest.Number {
 		return s, nil
 	}
-	if err := store.Transact(ctx, k.trail.cfg.DB, func(tx *store.Tx) error { return k.mark(tx, v) }); err != nil {
+	if err := store.Transact(ctx, k.trail.cfg.DB, func(tx *store.Tx) error { return k.mark(ctx, tx, v) }); err != nil {
 		return s, err
 	}
 	return k.inspect(ctx)
@@ -134,7 +134,7 @@ func (k *Keeper) inspect(ctx context.Context) (s state, _ error) {
 
 // mark tells the other instances, and later processes, that the database is restored. A later end of the period renews
 // the mark, because the backup itself may have been made with one.
-func (k *Keeper) mark(tx *store.Tx, v view) error {
+func (k *Keeper) mark(ctx context.Context, tx *store.Tx, v view) error {
 	var from int64
 	marked, err := tx.Row(`UPDATE audit_state SET lost_to = $1, lost_from = CASE WHEN lost_to > 0 THEN lost_from
 		ELSE (SELECT COALESCE(MAX(time), 0) FROM audit_chains WHERE time <= $1) END
@@ -143,7 +143,7 @@ func (k *Keeper) mark(tx *store.Tx, v view) error {
 		k.trail.Record(tx, Event{Action: "restore.detect", Result: reason.Of(reason.DatabaseRestored).Slug,
 			Detail: "missing " + periodOf(from, v.lostTo).String()})
 		if k.cfg.OnRestore != nil {
-			k.cfg.OnRestore(tx)
+			return k.cfg.OnRestore(ctx, tx)
 		}
 	}
 	return err

@@ -137,7 +137,7 @@ func (w *world) start() instance {
 	trail, err := audittrail.New(w.t.Context(), audittrail.Config{DB: w.db, Secrets: secretstest.Open(w.t, w.db), Now: w.now})
 	check(w.t, err)
 	keeper, err := audittrail.NewKeeper(w.t.Context(), trail, audittrail.KeeperConfig{Ledger: w, Name: "main", Interval: time.Minute,
-		Retention: 40 * day, Shared: true, OnRestore: func(*store.Tx) { w.restores.Add(1) }})
+		Retention: 40 * day, Shared: true, OnRestore: func(context.Context, *store.Tx) error { w.restores.Add(1); return nil }})
 	check(w.t, err)
 	return instance{trail, keeper, w}
 }

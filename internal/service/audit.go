@@ -70,11 +70,11 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{Name: name,
 		Ledger:   audittrail.Connection{Client: env.Ledger, Signer: env.ServiceKey, Organisation: env.Organisation.Name, Trail: name},
 		Interval: cmp.Or(time.Duration(cfg.Audit.AnchorInterval), 5*time.Minute), Retention: retention(cfg.Audit.RetentionDays),
-		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: func(tx *store.Tx) {
+		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: func(ctx context.Context, tx *store.Tx) error {
 			accounts.RemoveAll(tx)
 			oidc.EndSessions(tx)
-			credential.DisconnectWallets(tx)
 			person.PostponeErasures(tx, env.Now())
+			return credential.AfterRestore(ctx, tx, env.Secrets, env.Now())
 		}})
 	if err != nil {
 		return err
