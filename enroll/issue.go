@@ -177,7 +177,7 @@ func (s *Service) sign(ctx context.Context, o *order) {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
 		code, refused := reason.CodeOf(err)
 		if !refused {
-			code = reason.ServiceFailed
+			code = reason.RequestAbandoned // The key's module or the database is away, so the client should try again.
 		}
 		o.next, o.refusal = stateRefused, code
 		return

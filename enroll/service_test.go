@@ -398,7 +398,7 @@ func TestRepetitionAfterTheKeyReturns(t *testing.T) {
 	req, series := f.request(f.authenticate(f.device("ACME-1"))), enroll.Series{Issuer: f.Service, Name: "est/a", Now: time.Now()}
 	f.keyGone.Store(true)
 	_, err := series.Issue(t.Context(), req)
-	if code, _ := reason.CodeOf(err); code != reason.ServiceFailed {
+	if code, _ := reason.CodeOf(err); code != reason.RequestAbandoned {
 		t.Fatalf("without the key: %v", err)
 	}
 	f.keyGone.Store(false)

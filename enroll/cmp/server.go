@@ -160,7 +160,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	der, err := s.encode(m, rep)
 	if err != nil {
 		s.Logger.ErrorContext(ctx, "cannot sign a CMP response", "error", err)
-		http.Error(w, reason.ServiceFailed.String(), http.StatusInternalServerError)
+		http.Error(w, reason.ServiceFailed.String(), http.StatusServiceUnavailable) // The key may come back.
 		return
 	}
 	w.Header().Set("Content-Type", contentType)

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
+	"io"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
@@ -434,4 +435,19 @@ func FuzzHandler(f *testing.F) {
 			}
 		}
 	})
+}
+
+type absentKey struct{ crypto.Signer }
+
+func (absentKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
+	return nil, errors.New("the module is away")
+}
+
+func TestKeyIsAway(t *testing.T) {
+	f := newFixture(t, func(c *Config) { c.Signer, c.Delegate = absentKey{c.Signer}, nil })
+	r, w := httptest.NewRequest(http.MethodPost, Path, strings.NewReader("not DER")), httptest.NewRecorder()
+	r.Header.Set("Content-Type", contentType)
+	if f.handler.ServeHTTP(w, r); w.Code != http.StatusServiceUnavailable {
+		t.Errorf("the status is %d", w.Code)
+	}
 }
