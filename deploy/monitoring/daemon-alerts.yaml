@@ -159,6 +159,13 @@ groups:
         annotations:
           summary: "More than 10% of the requests for certificates fail at {{ $labels.instance }}"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateissuancefails
+      - alert: QuorateIssuanceLimited
+        expr: increase(quorate_service_issue_duration_seconds_count{result="limited"}[1h]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} refuses certificates to a client that has reached a limit in ca.limits"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateissuancelimited
       - alert: QuorateCalloutFails
         expr: >-
           sum without (result) (rate(quorate_service_callouts_total{result="failed"}[15m]))

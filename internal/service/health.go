@@ -24,6 +24,7 @@ func meter(issuer enroll.Issuer, registry prometheus.Registerer) enroll.Issuer {
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "quorate_service_issue_duration_seconds",
 		Help: "The time that authenticated requests for a certificate took, by result."}, []string{"result"})
 	registry.MustRegister(seconds)
+	seconds.WithLabelValues("limited") // An alert needs the series before its first increase.
 	return meteredIssuer{issuer, seconds}
 }
 
@@ -31,10 +32,12 @@ func (m meteredIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.I
 	start := time.Now()
 	issued, err := m.Issuer.Issue(ctx, req)
 	result := "failed"
-	switch _, refused := reason.CodeOf(err); {
+	switch code, refused := reason.CodeOf(err); {
 	case err == nil:
 		result = "issued"
-	case refused:
+	case code == reason.IssuanceLimitReached:
+		result = "limited"
+	case refused && code != reason.RequestAbandoned:
 		result = "refused"
 	case errors.Is(err, enroll.ErrPending):
 		result = "pending"

@@ -144,6 +144,8 @@ tests:
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="good",result="failed"}', values: '0+5x40'}
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="bad",result="refused"}', values: '0x40'}
       - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceFails",instance="good",result="refused"}', values: '0+50x40'}
+      - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceLimited",instance="bad",result="limited"}', values: '0x10 1x30'}
+      - {series: 'quorate_service_issue_duration_seconds_count{job="quorate-IssuanceLimited",instance="good",result="limited"}', values: '3x40'}
       - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="bad",callout="sim",result="ok"}', values: '0+6x40'}
       - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="bad",callout="sim",result="failed"}', values: '0+4x40'}
       - {series: 'quorate_service_callouts_total{job="quorate-CalloutFails",instance="good",callout="sim",result="ok"}', values: '0+9x40'}
@@ -256,6 +258,8 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateIssuanceFails",alertstate="firing",job="quorate-IssuanceFails"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateCalloutFails",alertstate="firing",job="quorate-CalloutFails"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateIssuanceLimited",alertstate="firing",job="quorate-IssuanceLimited"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateWebhookBehind",alertstate="firing",job="quorate-WebhookBehind"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
