@@ -227,6 +227,12 @@ func TestPortingWithAPasskey(t *testing.T) {
 	expect(t, errOf(two.PortIn(ctx, alice.porting(two, nil))), reason.PortingNotSigned) // The card cannot end the passkey.
 	must(one.cfg.Persons.RemoveKey(ctx, alice.did, one.keysOfPerson(alice.did)[0].ID()))
 
+	t.Log("a revocation ends a move that has begun")
+	revoked := confirmMove(t, must(two.NewPortingLink(ctx, aliceNumber, "op-one")), old, two.authenticator())
+	expect(t, two.RevokePortingLink(ctx, aliceNumber), reason.Accepted)
+	revoked.open(revoked.next.String()).shows(t, http.StatusBadRequest, "porting-outdated")
+	expect(t, two.RevokePortingLink(ctx, aliceNumber), reason.NotFound)
+
 	t.Log("a newer link ends a move that has begun")
 	leaked := confirmMove(t, must(two.NewPortingLink(ctx, aliceNumber, "op-one")), old, two.authenticator())
 	w.skip(time.Second)

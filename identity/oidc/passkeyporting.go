@@ -80,6 +80,14 @@ func (p *Provider) NewPortingLink(ctx context.Context, number, from string) (*Pa
 	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expiry: m.Expiry}, err
 }
 
+// RevokePortingLink ends a number's link and any move that has begun with it.
+func (p *Provider) RevokePortingLink(ctx context.Context, number string) error {
+	if found, err := p.writer.Exec(ctx, `DELETE FROM oidc_assertions WHERE id = $1`, p.portingLinkID(number)); found || err != nil {
+		return err
+	}
+	return reason.New(reason.NotFound, "the number has no porting link")
+}
+
 // portingLinkID names the row that has the expiry of a number's newest link.
 func (p *Provider) portingLinkID(number string) []byte {
 	return digest(p.target("porting link " + number))
@@ -94,7 +102,7 @@ func (p *Provider) arrivalIn(ctx context.Context, link string) (move, error) {
 	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
 		p.portingLinkID(m.Phone), m.Expiry.UnixMilli()), new(int))
 	if err == nil && !newest {
-		err = reason.New(reason.PortingOutdated, "a newer link has replaced this one")
+		err = reason.New(reason.PortingOutdated, "the link was revoked, or a newer one has replaced it")
 	}
 	return m, err
 }

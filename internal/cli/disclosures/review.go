@@ -173,11 +173,12 @@ func newList() *cobra.Command {
 
 func newApprove() *cobra.Command {
 	var f signing.Flags
+	var svc cli.Service
 	cmd := &cobra.Command{
-		Use:   "approve ID|FILE --signer ADMIN... [--offer FILE] [--json]",
+		Use:   "approve ID|FILE --signer ADMIN... [--service FILE] [--yes] [--offer FILE] [--json]",
 		Short: "Approve a request, as an operator's admins",
 		Long: `Approve a request for the app's operator or for the home operator. As many admins must sign as the operator requires,
-and a service key cannot approve. Read the request with "quorate disclosure show" first.
+and a service key cannot approve. The command first shows the request and, with --service, whom you would disclose.
 
 With --offer, the other admins sign on their own machines with "quorate sign". They see the approval as the role
 "disclose", with the request's id as its scope.`,
@@ -186,6 +187,8 @@ With --offer, the other admins sign on their own machines with "quorate sign". T
 		Args: cli.Args(cobra.ExactArgs(1)),
 	}
 	f.Add(cmd)
+	svc.Flags(cmd)
+	yes := cmd.Flags().Bool("yes", false, "sign without asking; required if standard input is not a terminal")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := f.Open(cmd)
@@ -194,6 +197,11 @@ With --offer, the other admins sign on their own machines with "quorate sign". T
 		}
 		v, err := load(cmd.Context(), s.Client, args[0])
 		if err != nil {
+			return err
+		}
+		v.preview(cmd.Context(), &svc)
+		v.print(cmd.ErrOrStderr())
+		if err := signing.Confirm(cmd, *yes); err != nil {
 			return err
 		}
 		operator, index, err := approve(s, v.Request)

@@ -51,6 +51,7 @@ func testServices(p *personTest) {
 	request := s.discloseAcrossOperators()
 
 	s.quorate("", 0, "/port-in#", "person", "porting-link", erin, "--from", "op-two")
+	s.quorate("", 0, "Revoked", "person", "porting-link", erin, "--revoke")
 	s.quorate("n\n", 1, "nothing was signed", "sim", "port", "--card", p.file("e.card"), "--to", "op-one", "--out", p.file("e.port"))
 	s.quorate("y\n", 0, "Move "+erin+" from op-two to op-one?", "sim", "port", "--card", p.file("e.card"), "--to", "op-one",
 		"--new-card", p.file("e2.card"), "--out", p.file("e.port"))
@@ -91,7 +92,7 @@ func (s *servicesTest) request(code int, want, org, sub, name string) string {
 
 func (s *servicesTest) approve(code int, want, request, org string, keys ...string) {
 	s.t.Helper()
-	args := []string{"disclosure", "approve", request}
+	args := []string{"disclosure", "approve", request, "--yes"}
 	for _, key := range keys {
 		args = append(args, "--signer", s.key(org, key))
 	}
@@ -150,7 +151,9 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	s.quorate("", 0, "name=Erin Okafor", "disclosure", "show", shown.ID, "--service", s.OpTwo.AdminFile())
 
 	offer := s.file("approval.offer")
-	s.quorate("", 0, offer, "disclosure", "approve", shown.ID, "--signer", s.key("op-two", "admin-1.key"), "--offer", offer)
+	approve := []string{"disclosure", "approve", shown.ID, "--signer", s.key("op-two", "admin-1.key"), "--offer", offer}
+	s.quorate("", 2, "name=Erin Okafor", append(approve, "--service", s.OpTwo.AdminFile())...)
+	s.quorate("", 0, offer, append(approve, "--yes")...)
 	s.fetch(1, "the admins of op-two must run", request)
 	s.quorate("", 0, shown.ID, "sign", "--signer", s.key("op-two", "admin-2.key"), "--yes", "--submit", offer)
 	result := s.fetch(0, "op-two holds this person's consent", request)

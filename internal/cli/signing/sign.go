@@ -91,7 +91,7 @@ func (f *signFlags) run(cmd *cobra.Command, path string) (err error) {
 		if err := r.Check(keys); err != nil {
 			return err
 		}
-		if err := f.confirm(cmd); err != nil {
+		if err := Confirm(cmd, f.yes); err != nil {
 			return err
 		}
 		if err := r.Sign(keys); err != nil {
@@ -105,19 +105,19 @@ func (f *signFlags) run(cmd *cobra.Command, path string) (err error) {
 	return r.Finish()
 }
 
-// confirm returns nil if the user agrees to sign.
-func (f *signFlags) confirm(cmd *cobra.Command) error {
-	if f.yes {
+// Confirm returns nil if the user agrees to sign what the command has shown. yes is the value of its flag --yes.
+func Confirm(cmd *cobra.Command, yes bool) error {
+	if yes {
 		return nil
 	}
 	if wantsJSON(cmd) || !term.IsTerminal(int(os.Stdin.Fd())) {
-		return input.Usage(errors.New("nothing was signed; review the offer, then add --yes to sign without a prompt"))
+		return input.Usage(errors.New("nothing was signed; review the output, then add --yes to sign without a prompt"))
 	}
 	return ask(cmd.InOrStdin(), cmd.ErrOrStderr())
 }
 
 func ask(in io.Reader, out io.Writer) error {
-	fmt.Fprint(out, "Sign this offer? [y/N] ")
+	fmt.Fprint(out, "Sign this? [y/N] ")
 	answer, err := bufio.NewReader(in).ReadString('\n')
 	if err != nil && err != io.EOF {
 		return err

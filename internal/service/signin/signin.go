@@ -41,8 +41,9 @@ const PortingLinkPath = persons.Path + "porting-link"
 
 // An Arrival names a person who wants to move here.
 type Arrival struct {
-	Phone string `json:"phone"` // E.164
-	From  string `json:"from"`  // the short name of their current operator
+	Phone  string `json:"phone"`            // E.164
+	From   string `json:"from"`             // the short name of their current operator
+	Revoke bool   `json:"revoke,omitempty"` // end the number's link instead
 }
 
 // PreviewPath is the admin route that says whom a disclosure request concerns. POST takes a disclosure.Opening and returns
@@ -143,8 +144,11 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 			}
 			return provider.PreviewDisclosure(ctx, o)
 		})
-	add(api, on, persons.Route(PortingLinkPath, "person.porting-link", "Create a link with which a person ports with a passkey.", false),
+	add(api, on, persons.Route(PortingLinkPath, "person.porting-link", "Create or revoke a link with which a person ports with a passkey.", false),
 		func(ctx context.Context, a Arrival) (*oidc.PasskeyLink, error) {
+			if a.Revoke {
+				return new(oidc.PasskeyLink), provider.RevokePortingLink(ctx, a.Phone)
+			}
 			return provider.NewPortingLink(ctx, a.Phone, a.From)
 		})
 	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
