@@ -53,8 +53,6 @@ func (s *Statement) notice() Notice {
 	return Notice{s.Number, commitment(s.Number, s.DID, s.Salt), s.Holder, s.Recipient, s.Expiry, s.Signature}
 }
 
-func (s *Statement) message() []byte { return s.notice().message() }
-
 func (n Notice) message() []byte {
 	return append([]byte("quorate/number/statement/1\n"), ledger.Encode([]any{n.Number, n.Person, n.Holder, n.Recipient, n.Expiry})...)
 }

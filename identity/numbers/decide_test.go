@@ -11,7 +11,7 @@ import (
 func TestDecide(t *testing.T) {
 	const number = "+8613800000001"
 	now, key := time.Unix(1_900_000_000, 0), ed25519.NewKeyFromSeed(make([]byte, 32))
-	sign := func(s *Statement) { s.Signature = ed25519.Sign(key, s.message()) }
+	sign := func(s *Statement) { s.Signature = ed25519.Sign(key, s.notice().message()) }
 	notHeld, bad := reason.NumberNotHeld, reason.BadNumberStatement
 	of := func(did string) [][]byte { return [][]byte{commitment(number, did, "salt")} }
 	for _, c := range []struct {

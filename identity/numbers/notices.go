@@ -74,7 +74,7 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 	more := true
 	for n := 0; more && n < maxPages; n++ {
 		page, err := c.Fetch(ctx, c.next)
-		if err == nil {
+		if err == nil && len(page.Notices) > 0 {
 			err = s.keep(ctx, c, page.Notices[:min(len(page.Notices), pageSize)])
 		}
 		if err != nil {
@@ -101,9 +101,6 @@ func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
 			return err
 		}
 		valid[i] = n.Holder == holder && n.Recipient == c.Recipient && len(n.Person) == 32 && n.check(key, now) == nil
-	}
-	if len(notices) == 0 {
-		return nil
 	}
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		for i, n := range notices {

@@ -66,7 +66,7 @@ func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt
 		// An exact expiry would match a notice to the log entry of the person's porting.
 		t := Statement{Number: r.Number, DID: r.DID, Salt: salt(r.Number, r.DID), Holder: s.self, Recipient: to,
 			Expiry: s.cfg.Now().Add(Lifetime).Truncate(24 * time.Hour).Unix()}
-		t.Signature = ed25519.Sign(key, t.message())
+		t.Signature = ed25519.Sign(key, t.notice().message())
 		// The condition keeps concurrent requests from giving a number to two persons, or from reviving one that was taken back.
 		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `UPDATE ported_numbers SET did = $2, holder = $3, recipient = $4,
 			expires = $5, signature = $6, salt = $7 WHERE phone = $1 AND did IN ('', $2)`,

@@ -228,10 +228,10 @@ func (p *Provider) Run(ctx context.Context) {
 			return err
 		})
 	})
+	copiers := map[string]*numbers.Copier{}
+	copyNotices := func(ctx context.Context) error { return p.copyNotices(ctx, copiers) }
 	sites.Go(func() {
-		copiers := map[string]*numbers.Copier{}
-		daemon.Every(ctx, p.cfg.Logger, "copy the notices about ported numbers", time.Minute,
-			func(ctx context.Context) error { return p.copyNotices(ctx, copiers) })
+		daemon.Every(ctx, p.cfg.Logger, "copy the notices about ported numbers", time.Minute, copyNotices)
 	})
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {

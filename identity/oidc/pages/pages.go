@@ -56,11 +56,10 @@ type SignIn struct {
 // Consent lets the person decline claims.
 type Consent struct {
 	Login
-	Method, Phone string // from the previous page
-	Pass          string // likewise
-	Purpose       string // a dpv: scope, or empty
-	Offline       bool   // the app asks for offline access
-	Claims        []Claim
+	Method, Phone, Pass string // from the previous page
+	Purpose             string // a dpv: scope, or empty
+	Offline             bool   // the app asks for offline access
+	Claims              []Claim
 }
 
 // Approval shows an app's backchannel request, which the person approves with a passkey.
