@@ -63,9 +63,9 @@ func (b *filterBlock) has(bits *filterBlock) bool {
 	return true
 }
 
-// Add adds a key of at least 24 uniformly distributed bytes.
+// Add adds a key of at least 24 uniformly distributed bytes. It does nothing to a nil Filter.
 func (f *Filter) Add(key []byte) {
-	if !f.inParts(key) {
+	if f != nil && !f.inParts(key) {
 		f.insert(key)
 	}
 }
