@@ -275,7 +275,7 @@ type absenceStatement struct {
 
 func (a *nodeLookup) absence(ctx context.Context, got wire.Places) (*absenceStatement, error) {
 	if len(got.Absence) == 0 {
-		return nil, reason.New(reason.NoEvidence, "the node is a replica, which signs no statements; ask members' nodes")
+		return nil, reason.New(reason.BadAbsence, "the node signed nothing, so it may be a replica; ask members' nodes")
 	}
 	epoch, err := verify.LastEpoch(a.c.Following(ctx), []byte(got.Epoch))
 	if err != nil {
