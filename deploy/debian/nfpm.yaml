@@ -36,4 +36,5 @@ contents:
   - {src: deploy/systemd/sysusers.conf, dst: /usr/lib/sysusers.d/quorate.conf}
   - {src: deploy/systemd/tmpfiles.conf, dst: /usr/lib/tmpfiles.d/quorate.conf}
   - {src: deploy/monitoring/*, dst: /usr/share/quorate/monitoring/}
+  - {src: deploy/nginx/*, dst: /usr/share/quorate/nginx/}
   - {src: deploy/debian/copyright, dst: /usr/share/doc/quorate/copyright}

@@ -42,6 +42,12 @@ groups:
         annotations:
           summary: Too few members cosign {{ $labels.channel }}, so OCSP will soon answer tryLater
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateanswersgrowstale
+      - alert: QuorateReplicaLags
+        expr: quorate_replica_lag_seconds > 90
+        for: 1m
+        annotations:
+          summary: This replica's newest checkpoint of {{ $labels.channel }} is {{ $value }} s old
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratereplicalags
       - alert: QuoratePostQuantumLags
         expr: quorate_post_quantum_lag_seconds > 10
         for: 1m
