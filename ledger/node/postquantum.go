@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -18,9 +20,10 @@ import (
 // docs/decisions/23-post-quantum-proofs.md gives the reasons.
 
 const (
-	roundPause    = 200 * time.Millisecond // shortest pause between two rounds, if a reader waits
-	roundInterval = time.Second            // pause between two rounds otherwise
-	readerWait    = 2 * time.Second        // how long a reader waits for ML-DSA cosignatures
+	supersededAfter = time.Minute            // how long after the next block's time a tree may still be called the newest
+	roundPause      = 200 * time.Millisecond // shortest pause between two rounds, if a reader waits
+	roundInterval   = time.Second            // pause between two rounds otherwise
+	readerWait      = 2 * time.Second        // how long a reader waits for ML-DSA cosignatures
 )
 
 // postQuantum is the state of post-quantum checkpoints. Node.mu guards all fields but the first two.
@@ -214,8 +217,25 @@ func (n *Node) checkFinal(ctx context.Context, cp tlog.Checkpoint, note []byte) 
 		return nil, 0, err
 	}
 	root, err := tlog.TreeRoot(n.tiles, cp.Size)
-	if err == nil && root != cp.Root {
-		err = reason.New(reason.BadCheckpoint, "this node's log has another root at size %d", cp.Size)
+	if err != nil {
+		return nil, 0, err
 	}
-	return set, min(at, attested.Time), err
+	if root != cp.Root {
+		return nil, 0, reason.New(reason.BadCheckpoint, "this node's log has another root at size %d", cp.Size)
+	}
+	// Whoever can forge Ed25519 chooses the attested time, so the log itself must limit it too.
+	next, err := v.blockWith(cp.Size)
+	return set, min(at, attested.Time, uint64(next.Time.Time().Add(supersededAfter).Unix())), err
+}
+
+// blockWith returns the block that has the entry at index, or the newest block if none has it.
+func (v *view) blockWith(index uint64) (b ledger.BlockRecord, err error) {
+	read := func(height int) bool {
+		if err == nil {
+			_, err = ledger.GetRecord(v.record).Into(ledger.RecordHeight, state.Uint64Key(uint64(height)), &b)
+		}
+		return b.Epoch >= index
+	}
+	read(sort.Search(int(v.head.Height), read))
+	return b, err
 }

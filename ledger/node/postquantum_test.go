@@ -135,13 +135,18 @@ func TestPostQuantumDishonestMember(t *testing.T) {
 	}
 	cp.Root = old.Root
 	key := c.C.Set.PolicyOfKind(true, 0, 0).Witnesses[0].Key
+	superseded := c.Now()
+	for _, name := range c.Names() {
+		c.SetClock(name, 90*time.Second)
+	}
+	c.publish("ca-a", 1)
 	for _, attested := range []time.Time{ledgertest.Start.Add(-time.Hour), c.Now().Add(time.Hour)} {
 		_, note := ask(cp, attested)
 		_, sigs, err := tlog.ParseNote(note)
 		if err != nil {
 			t.Fatalf("ca-a refused an earlier tree: %s", note)
 		}
-		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); !ok || int64(at) > min(attested.Unix(), c.Now().Unix()) {
+		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); !ok || int64(at) > min(attested.Unix(), superseded.Add(time.Minute).Unix()) {
 			t.Errorf("the cosignature on a tree attested at %v has the time %d, and is valid: %v", attested, at, ok)
 		}
 	}
