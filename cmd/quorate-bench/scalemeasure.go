@@ -25,7 +25,7 @@ import (
 const (
 	loadTime    = 3 * time.Second // of one rate
 	ocspSample  = 120_000         // certificates; about as many as a responder signs for during the load
-	authSample  = 500             // certificates that a gateway meets
+	authSample  = 200             // certificates that a gateway meets
 	revocations = 100
 	enrolments  = 500
 )

@@ -141,12 +141,9 @@ func (b *scaleBench) createService() error {
 
 func (b *scaleBench) gatewayParty(name, address, monitor, bare string) *party {
 	file := filepath.Join(b.dir, name+".json")
-	cfg := struct {
-		gateway.Config
-		Light bool `json:"light,omitempty"`
-	}{gateway.Config{Nodes: []string{"http://" + b.member.address}, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
+	cfg := gateway.Config{Nodes: []string{"http://" + b.member.address}, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
 		State: name, Operator: "op-one", Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		ForwardAuth: &gateway.ForwardAuthConfig{Listen: address, Format: "nginx"}}, name == "light"}
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: address, Format: "nginx"}, Light: name == "light"}
 	cfg.Monitor = monitor
 	return &party{name: name, dir: filepath.Join(b.dir, name), address: address, monitor: monitor, args: []string{"gateway", "process", file, bare},
 		prepare: func() error {
