@@ -44,7 +44,7 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 	if err := Init(cfg); err != nil {
 		return nil, err
 	}
-	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache()}, finalLog: cp.Log()}
+	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache(), running: ctx}, finalLog: cp.Log()}
 	src := &source{note: note, target: &tlog.Verified{Checkpoint: cp}, tiles: bundles}
 	if r.final, _, err = r.n.openDirectory(); err == nil {
 		err = r.replay(ctx, src)

@@ -15,7 +15,7 @@ import (
 // Restore does not create the signer memory. If the member's keys have ever signed, initialise the directory with
 // Config.Rejoin, so that the node asks its peers.
 func Restore(ctx context.Context, cfg Config, note []byte, tiles tlog.TileReader) error {
-	n := &Node{cfg: cfg}
+	n := &Node{cfg: cfg, running: ctx}
 	return errors.Join(n.restore(ctx, &source{note: note, tiles: tiles}), n.release())
 }
 
