@@ -41,6 +41,10 @@ lose_all() {
 }
 audit() { await quorate audit follow --dir copy --once; }
 
+quorate init --replica replica --listen "${ADDRESS[12]}"
+spawn replica quorate node --config replica/node.json
+replicated() { await says 'verdict: good' quorate status --node "http://${ADDRESS[12]}" "$1/cert.pem"; }
+
 gateway current 8
 gateway ahead 9
 service service 10
@@ -57,6 +61,7 @@ kill -CONT "${PID[service]}"
 enrol next
 admits 8 next
 admits 9 next
+replicated next
 await says peer-revoked ask 8 stolen
 quorate verify --published-only --receipt kept/cert.pem.tlog-proof kept/cert.pem
 if grep 'until it is reset' ./*.log; then exit 1; fi
@@ -66,6 +71,7 @@ crash current
 audit
 enrol lost
 admits 9 lost
+replicated lost
 openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out www.key
 quorate serve credential add --service service/admin.json --allow www.op.example --json >credential.json
 openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -ref "$(sed -n 's/.*"id": *"\([^"]*\)".*/\1/p' credential.json)" \
@@ -79,6 +85,11 @@ refuses unknown quorate status lost/cert.pem
 await grep -q 'older copy.*delete .*ahead-state/view' ahead.log
 await grep -q 'older copy.*delete .*mirror' service.log
 says '^HTTP/1.1 403' ask 9 last
+await says 'older copy' curl -s "http://${ADDRESS[12]}/readyz"
+crash replica
+rm -r replica/data
+spawn replica quorate node --config replica/node.json
+replicated last
 
 crash ahead service
 rm -r ahead-state/view "$(sed -n 's/.*and delete \([^ ]*mirror\).*/\1/p' service.log | tail -n 1)"
