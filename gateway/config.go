@@ -136,6 +136,8 @@ func (c *Config) Check() error {
 		return errors.New("operator is required with files and with strongswan")
 	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
 		return errors.New("strongswan.socket and strongswan.connections are required")
+	case c.Light && (c.StrongSwan != nil || len(c.Hook) > 0 || c.Files != nil || c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy"):
+		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, hook, files or the format envoy")
 	case (c.TLS != nil) != (len(c.TLSProxies) > 0 || c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != ""):
 		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, and has no effect otherwise")
 	}
@@ -145,27 +147,7 @@ func (c *Config) Check() error {
 		}
 	}
 	_, err := c.maxAge()
-	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check(), c.checkLight())
-}
-
-// checkLight refuses what a light gateway cannot do, because it knows only the certificates that peers present.
-func (c *Config) checkLight() error {
-	var what string
-	switch {
-	case !c.Light:
-		return nil
-	case c.StrongSwan != nil:
-		what = "strongswan, which reports a peer's name and not its certificate"
-	case len(c.Hook) > 0:
-		what = "hook, which must hear of every revoked certificate"
-	case c.Files != nil:
-		what = "files, which needs the registrations of CAs from the log"
-	case c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy":
-		what = "the format envoy, which has only a hash of the certificate"
-	default:
-		return nil
-	}
-	return fmt.Errorf("a light gateway cannot use %s; remove that or light", what)
+	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
 }
 
 // CheckFiles checks the nodes' URLs, the trust policy and the certificates for TLS.

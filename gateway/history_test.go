@@ -55,7 +55,7 @@ func (h *history) transfer(der []byte, from, to string) {
 
 func (h *history) activate(der []byte, independent bool) {
 	d := h.device(der)
-	h.Operate(h.t, ledger.OpClaim, ledger.Claim{Target: d.Key, Previous: d.LastEvent, Attested: &ledger.Hash{1}, Independent: independent}, h.service)
+	h.Operate(h.t, ledger.OpClaim, ledger.Claim{Target: d.Key, Previous: d.LastEvent, Attested: &ledger.Hash{1}, Independent: independent}, h.operator...)
 }
 
 // enrol publishes a device, has op-one activate it, and returns it with an operator certificate.
@@ -93,7 +93,7 @@ func (h *history) change(der []byte, action ledger.Action, scope ledger.Scope, s
 	if scope == ledger.ScopeCertificate {
 		c.Leaf = &d.Certificate(der).Leaf
 	} else if scope == ledger.ScopeKey {
-		c.Reason = ledger.KeyCompromise
+		c.Reason, c.SPKI = ledger.KeyCompromise, must(x509.ParseCertificate(der)).RawSubjectPublicKeyInfo // The key signs.
 	}
 	h.Operate(h.t, ledger.OpStatus, c, signers...)
 }

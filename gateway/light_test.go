@@ -290,7 +290,8 @@ func TestLightConfiguration(t *testing.T) {
 		cfg := (&history{Net: &operatorstest.Net{Net: &devnettest.Net{Policy: "policy"}}, t: t}).config(acmeCells, "http://node.example")
 		cfg.Operator = "op-one"
 		change(cfg)
-		wantIn(t, fmt.Sprint(cfg.Check()), "a light gateway cannot use "+want)
+		wantIn(t, fmt.Sprint(cfg.Check()), "a light gateway")
+		wantIn(t, fmt.Sprint(cfg.Check()), want)
 		cfg.Light = false
 		check(t, cfg.Check())
 	}

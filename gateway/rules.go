@@ -52,13 +52,17 @@ func (rules Rules) Check() error {
 
 // Decide returns why a certificate is refused, or nil if it is admitted. A nil certificate is one that is not published.
 func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
+	var since string
+	if c != nil && !c.Since.IsZero() { // A light gateway does not know it.
+		since = "since " + c.Since.Format(time.RFC3339)
+	}
 	switch {
 	case c == nil:
 		return reason.New(reason.PeerNotPublished, "")
 	case c.Status == ledger.Suspended:
-		return reason.New(reason.PeerSuspended, "%s", since(c))
+		return reason.New(reason.PeerSuspended, "%s", since)
 	case c.Status != ledger.Good:
-		return reason.New(reason.PeerRevoked, "%s", since(c))
+		return reason.New(reason.PeerRevoked, "%s", since)
 	case now.Before(c.NotBefore) || now.After(c.NotAfter):
 		return reason.New(reason.PeerOutsideValidity, "it is valid from %s to %s", c.NotBefore.Format(time.RFC3339),
 			c.NotAfter.Format(time.RFC3339))
@@ -74,14 +78,6 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		code = reason.PeerDeactivated
 	}
 	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", c.Profile, c.Vendor, c.Holder, c.Zone)
-}
-
-// since says when a certificate was revoked or suspended. A light gateway does not know that.
-func since(c *mirror.Certificate) string {
-	if c.Since.IsZero() {
-		return ""
-	}
-	return "since " + c.Since.Format(time.RFC3339)
 }
 
 // coversKind reports whether a certificate matches the rule in the facts that never change.

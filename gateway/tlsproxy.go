@@ -28,9 +28,8 @@ const (
 	// that a flood can neither use up the listener's limit nor displace a slow device.
 	maxHandshakes = 4096
 	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
-	recheckInterval = 500 * time.Millisecond
-	// A light gateway finds revocations by such checks too. Both times together leave room within a second.
-	lightRecheckInterval, confirmTime = 200 * time.Millisecond, 500 * time.Millisecond
+	// A light gateway finds revocations in the same way, and then has confirmTime for a lookup.
+	recheckInterval, confirmTime = 400 * time.Millisecond, 300 * time.Millisecond
 )
 
 // A tlsProxy terminates mutual TLS in front of one backend. It keeps a connection open only while the gateway admits its
@@ -195,12 +194,8 @@ func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) e
 func (p *tlsProxy) watch(ctx context.Context) {
 	var sweeps sync.WaitGroup
 	defer sweeps.Wait()
-	interval := recheckInterval
-	if p.g.cfg.Light {
-		interval = lightRecheckInterval
-	}
 	sweeps.Go(func() {
-		for ticks := time.Tick(interval); ; {
+		for ticks := time.Tick(recheckInterval); ; {
 			select {
 			case <-ctx.Done():
 				return

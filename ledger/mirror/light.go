@@ -56,7 +56,6 @@ type Light struct {
 	cfg     LightConfig
 	nodes   []*client.Client // one for each node
 	slots   *share.Slots
-	queued  chan struct{} // signals that queue is not empty
 	lookups atomic.Uint64
 
 	updating sync.Mutex // held while the snapshot is updated or saved; it guards saved and the tree of the position
@@ -66,13 +65,14 @@ type Light struct {
 	known   *knowledge
 	pending map[ledger.Hash]*lookup
 	queue   []*lookup // those of pending that have not started
+	queued  sync.Cond // signals that queue is not empty
 	err     error
 }
 
 // knowledge is all that a Light has verified under one kind of trust policy. Light.mu guards it.
 type knowledge struct {
 	position position
-	updated  bool // a node has confirmed the snapshot since the start, so it is not older than position
+	updated  atomic.Bool // a node has confirmed the snapshot since the start, so it is not older than position
 	// These three are replaced, and never modified.
 	snapshot *verify.Snapshot
 	cuts     []cut // the quorum's
@@ -91,8 +91,9 @@ type position struct {
 func OpenLight(cfg LightConfig) (*Light, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	k := newKnowledge(postQuantum(cfg.Client))
-	l := &Light{cfg: cfg, nodes: cfg.Client.Each(), known: k, pending: map[ledger.Hash]*lookup{}, queued: make(chan struct{}, 1),
+	l := &Light{cfg: cfg, nodes: cfg.Client.Each(), known: k, pending: map[ledger.Hash]*lookup{},
 		slots: share.NewSlots(lookupSlots, clientLookups).WithEviction(0, lookupTimeout)}
+	l.queued.L = &l.mu
 	var stored position
 	data, err := os.ReadFile(filepath.Join(cfg.Dir, positionFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -223,7 +224,7 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	l.updating.Lock()
 	defer l.updating.Unlock()
 	k, s := l.current()
-	if size > 0 && size <= s.Size && k.updated {
+	if size > 0 && size <= s.Size && k.updated.Load() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
@@ -252,7 +253,8 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k.snapshot, k.cuts, k.updated = next, cuts, true // A full disk must not hold a revocation back.
+	k.snapshot, k.cuts = next, cuts // A full disk must not hold a revocation back.
+	k.updated.Store(true)
 	return err
 }
 

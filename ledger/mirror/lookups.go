@@ -136,16 +136,21 @@ func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
 	l.mu.Lock()
 	x := l.pending[p.Hash]
 	l.mu.Unlock()
-	if x == nil {
-		x = &lookup{hash: p.Hash, der: p.DER, leave: func() {}, done: make(chan struct{})}
-		if !connected {
-			var err error
-			if x.leave, err = l.slots.Occupy(ctx, p.Client, nil); err != nil {
-				return &watched{err: reason.New(reason.PeerLookupLimit, "%v", err)}
-			}
+	leave, err := func() {}, error(nil)
+	if x == nil && !connected {
+		if leave, err = l.slots.Occupy(ctx, p.Client, nil); err != nil {
+			return &watched{err: reason.New(reason.PeerLookupLimit, "%v", err)}
 		}
-		x = l.enqueue(x)
 	}
+	l.mu.Lock()
+	if x = cmp.Or(x, l.pending[p.Hash]); x != nil {
+		leave()
+	} else {
+		x = &lookup{hash: p.Hash, der: p.DER, leave: leave, done: make(chan struct{})}
+		l.pending[x.hash], l.queue = x, append(l.queue, x)
+		l.queued.Signal()
+	}
+	l.mu.Unlock()
 	select {
 	case <-x.done:
 		return x.result
@@ -154,44 +159,22 @@ func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
 	}
 }
 
-// enqueue queues a lookup, or returns an equal one that is pending.
-func (l *Light) enqueue(x *lookup) *lookup {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if equal := l.pending[x.hash]; equal != nil {
-		x.leave()
-		return equal
-	}
-	l.pending[x.hash], l.queue = x, append(l.queue, x)
-	select {
-	case l.queued <- struct{}{}:
-	default:
-	}
-	return x
-}
-
 // runLookups starts batches until ctx ends.
 func (l *Light) runLookups(ctx context.Context) {
 	var batches sync.WaitGroup
 	defer batches.Wait()
-	for running := make(chan struct{}, runningBatches); ctx.Err() == nil; {
+	context.AfterFunc(ctx, func() { l.mu.Lock(); l.queued.Signal(); l.mu.Unlock() })
+	for running := make(chan struct{}, runningBatches); ctx.Err() == nil; sleep(ctx, batchPause) {
 		running <- struct{}{}
 		l.mu.Lock()
-		n := min(len(l.queue), batchSize)
-		batch := slices.Clone(l.queue[:n])
-		l.queue = slices.Delete(l.queue, 0, n)
-		l.mu.Unlock()
-		if n == 0 {
-			select {
-			case <-l.queued:
-			case <-ctx.Done():
-			}
-			<-running
-			continue
+		for len(l.queue) == 0 && ctx.Err() == nil {
+			l.queued.Wait()
 		}
-		l.lookups.Add(uint64(n))
+		batch := slices.Clone(l.queue[:min(len(l.queue), batchSize)])
+		l.queue = slices.Delete(l.queue, 0, len(batch))
+		l.mu.Unlock()
+		l.lookups.Add(uint64(len(batch)))
 		batches.Go(func() { l.runBatch(ctx, batch, func() { <-running }) })
-		sleep(ctx, batchPause)
 	}
 }
 
@@ -200,21 +183,15 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout+opinionTimeout)
 	defer cancel()
 	k, _ := l.current()
-	err := l.fetchCertificates(ctx, k, batch)
-	batch = l.finish(batch, err, false)
+	batch = l.finish(batch, l.fetchCertificates(ctx, k, batch), false)
 	_, s := l.current()
-	if len(batch) > 0 {
-		err = l.fetchDevices(ctx, k, batch, l.cfg.Client)
-		batch = l.finish(batch, err, false)
+	batch = l.finish(batch, l.fetchDevices(ctx, k, batch, lookupTimeout, l.cfg.Client), false)
+	var err error
+	if next(); len(l.nodes) > 1 {
+		err = l.fetchDevices(ctx, k, batch, opinionTimeout, l.nodes...)
 	}
-	next()
-	if len(batch) > 0 && len(l.nodes) > 1 {
-		err = l.fetchDevices(ctx, k, batch, l.nodes...)
-	}
-	for _, x := range batch {
-		if err == nil {
-			x.result.confirmed = len(s.cuts)
-		}
+	for i := 0; i < len(batch) && err == nil; i++ {
+		batch[i].result.confirmed = len(s.cuts)
 	}
 	l.finish(batch, err, true)
 }
@@ -236,7 +213,8 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 			to, from, w.retry = from, to, time.Now().Add(refusalTime)
 		}
 		l.mu.Lock()
-		from.remove(x.hash)
+		delete(from.young, x.hash)
+		delete(from.old, x.hash)
 		to.put(x.hash, w)
 		delete(l.pending, x.hash)
 		l.mu.Unlock()
@@ -252,13 +230,8 @@ func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lo
 	for _, x := range batch {
 		ders, x.result = append(ders, x.der), &watched{under: k}
 	}
-	size := l.Size()
-	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(e *verify.Epoch) error {
-		if e.Size < size {
-			return errors.New("the node is behind the snapshot")
-		}
-		return nil
-	})
+	// An absence is never final here, so its age does not matter.
+	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(*verify.Epoch) error { return nil })
 	records, newest, owners := make([]*certificateRecord, len(batch)), uint64(0), []ledger.OrgID{}
 	for i, r := range results {
 		if f := r.Found; f != nil {
@@ -291,17 +264,13 @@ func foundRecord(f *client.Found, der []byte) (*certificateRecord, error) {
 
 // fetchDevices fetches the devices that the publications name. A node can leave entries out but cannot invent any, so
 // the most complete answer wins. fetchDevices fails if no source answers.
-func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup, sources ...*client.Client) error {
+func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup, timeout time.Duration, sources ...*client.Client) error {
 	var ids []ledger.Hash
 	for _, x := range batch {
 		ids = append(ids, *x.result.certificate.Device)
 	}
-	asking := ctx
-	if len(sources) > 1 {
-		var cancel context.CancelFunc
-		asking, cancel = context.WithTimeout(ctx, opinionTimeout)
-		defer cancel()
-	}
+	asking, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	answers, errs := make([][]*client.Device, len(sources)), make([]error, len(sources))
 	var requests sync.WaitGroup
 	for i, c := range sources {
@@ -375,10 +344,7 @@ func (l *Light) cover(ctx context.Context, k *knowledge, index uint64, organisat
 		k.names = names
 		l.mu.Unlock()
 	}
-	l.mu.Lock()
-	covered := k.updated && index < k.snapshot.Size
-	l.mu.Unlock()
-	if covered || index == 0 {
+	if index == 0 || k.updated.Load() && index < l.Size() {
 		return nil
 	}
 	return l.update(ctx, index+1)
@@ -398,23 +364,10 @@ func (r *recent) get(hash ledger.Hash) *watched {
 }
 
 func (r *recent) put(hash ledger.Hash, w *watched) {
-	if r.remove(hash); r.young == nil || r.weight >= r.limit {
+	if delete(r.old, hash); r.young == nil || r.weight >= r.limit {
 		r.young, r.old, r.weight = map[ledger.Hash]*watched{}, r.young, 0
 	}
-	r.young[hash], r.weight = w, r.weight+w.weight()
-}
-
-func (r *recent) remove(hash ledger.Hash) {
-	if w := r.young[hash]; w != nil {
-		r.weight -= w.weight()
+	if r.young[hash], r.weight = w, r.weight+4; w.device != nil {
+		r.weight += len(w.device.Identities)
 	}
-	delete(r.young, hash)
-	delete(r.old, hash)
-}
-
-func (w *watched) weight() int {
-	if w.device == nil {
-		return 4
-	}
-	return 4 + len(w.device.Identities)
 }
