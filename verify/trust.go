@@ -196,8 +196,11 @@ func (t *Trust) VerifyHandover(note []byte) (*tlog.Verified, error) {
 // It returns the receipt unchanged if the chain is not needed or does not fit. A chain that does not fit must be
 // delivered separately (see [Trust.Chain]).
 func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
+	if len(t.epoch) == 0 {
+		return receipt
+	}
 	proof, err := tlog.ParseProof(receipt)
-	if err != nil || len(t.epoch) == 0 {
+	if err != nil {
 		return receipt
 	}
 	later := func(raw []byte) bool {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"sync/atomic"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -67,6 +68,8 @@ type File struct {
 	r      io.ReaderAt
 	places []place
 	count  int
+
+	labelled atomic.Bool // repeatedKeys has found that each item's label is its certificate's serial
 }
 
 // A place is the position of a slice in its file.
@@ -186,14 +189,22 @@ func (f *File) manifest(s *slice) *ledger.Manifest {
 	return &ledger.Manifest{LineKey: f.LineKey(), Nonce: f.header.Nonce, Alg: s.Alg, Signature: s.Signature}
 }
 
+// slice reads a slice, and names its items by the serials in their certificates.
 func (f *File) slice(p place) (*slice, error) {
+	s, err := f.rawSlice(p)
+	if err == nil && !f.labelled.Load() {
+		for i, it := range s.Items {
+			s.Items[i].Serial = certifiedSerial(it.DER, it.Serial)
+		}
+	}
+	return s, err
+}
+
+func (f *File) rawSlice(p place) (*slice, error) {
 	var s slice
 	frame, err := readFrame(f.r, p.offset, &s)
 	if err == io.EOF || errors.Is(err, errDamaged) || err == nil && ledger.Sum(frame) != p.digest {
 		return nil, reason.New(reason.BadBatchFile, "the file changed while it was being read")
-	}
-	for i, it := range s.Items {
-		s.Items[i].Serial = certifiedSerial(it.DER, it.Serial)
 	}
 	return &s, err
 }

@@ -5,7 +5,10 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"runtime"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -25,31 +28,48 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 		serial, item uint32
 	}
 	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
-	uses, cas := make([]use, 0, min(f.count, perPass)), map[string]ledger.CARecord{}
-	for pass := range passes {
-		uses = uses[:0]
-		for _, p := range f.places {
-			s, err := f.slice(p)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
+	uses, passOf := make([]use, 0, min(f.count, perPass)), make([]uint32, f.count)
+	var cas sync.Map // from a CA's certificate to its ledger.CARecord
+	var mislabelled atomic.Bool
+	for pass := range uint32(passes) {
+		read := func(ctx context.Context, p place) (found []use, err error) {
+			s, err := f.rawSlice(p)
+			if err != nil {
 				return nil, err
 			}
-			ca, known := cas[string(s.CA)]
-			if c != nil && !known {
+			known, ok := cas.Load(string(s.CA))
+			ca, _ := known.(ledger.CARecord)
+			if c != nil && !ok {
 				if ca, err = s.registration(ctx, c); err != nil {
 					return nil, err
 				}
-				cas[string(s.CA)] = ca
+				cas.Store(string(s.CA), ca)
 			}
 			for i, it := range s.Items {
+				if passOf[p.first+i] != pass { // the first pass parses every item
+					continue
+				}
 				cert, err := profile.Read(it.DER)
 				if err != nil {
 					continue
 				}
-				if key := maphash.Bytes(seed, cert.SPKI); key%passes == pass {
+				key, label := maphash.Bytes(seed, cert.SPKI), cmp.Or(serialOf(cert), it.Serial)
+				if label != it.Serial {
+					mislabelled.Store(true)
+				}
+				if passOf[p.first+i] = uint32(key % passes); passOf[p.first+i] == pass {
 					serial, _ := ca.Identifier.Serial(cert, ca.Key)
-					uses = append(uses, use{key, uint32(maphash.String(seed, it.Serial+"\x00"+serial)), uint32(p.first + i)})
+					found = append(found, use{key, uint32(maphash.String(seed, label+"\x00"+serial)), uint32(p.first + i)})
 				}
 			}
+			return found, nil
+		}
+		uses = uses[:0]
+		if err := pipeline(ctx, runtime.GOMAXPROCS(0), slices.Values(f.places), read, func(found []use) error {
+			uses = append(uses, found...)
+			return nil
+		}); err != nil {
+			return nil, err
 		}
 		slices.SortFunc(uses, func(a, b use) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.serial, b.serial)) })
 		for first, end := 0, 0; first < len(uses); first = end {
@@ -61,6 +81,7 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 			}
 		}
 	}
+	f.labelled.Store(!mislabelled.Load())
 	return repeated, nil
 }
 

@@ -237,15 +237,19 @@ func parseRecords(raw, prefix, after []byte) (records []ledger.Record, more bool
 
 // Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.
 func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error) {
+	err = c.retryBusy(ctx, tileWait, func() error {
+		data, err = c.get(ctx, c.tilePath(t))
+		return err
+	})
+	return data, err
+}
+
+func (c *Client) tilePath(t tlog.Tile) string {
 	number := uint64(0)
 	if trust := c.Trust(); trust != nil {
 		_, number, _ = tlog.LogNumber(trust.File().Origin)
 	}
-	err = c.retryBusy(ctx, tileWait, func() error {
-		data, err = c.get(ctx, fmt.Sprintf("/log/%s/%d/%s", url.PathEscape(c.cfg.Channel), number, t.Path()))
-		return err
-	})
-	return data, err
+	return fmt.Sprintf("/log/%s/%d/%s", url.PathEscape(c.cfg.Channel), number, t.Path())
 }
 
 // tileWait is how long Tile retries a busy node. A node serves few entry bundles at a time to one address, which other

@@ -104,8 +104,8 @@ func (c *Client) Find(ctx context.Context, der []byte) (*Found, error) {
 	return withFailover(c, func() (*Found, error) { return c.find(ctx, der) })
 }
 
-// Receipts fetches and verifies up to 1,024 receipts in one request. The DER certificate ders[i] must be at the log
+// Receipts fetches and verifies up to 1,024 receipts. The DER certificate ders[i] must be at the log
 // index leaves[i]. The results are in the same order.
 func (c *Client) Receipts(ctx context.Context, leaves []uint64, ders [][]byte) ([]*Found, error) {
-	return withFailover(c, func() ([]*Found, error) { return c.receipts(ctx, leaves, ders) })
+	return withFailover(c, func() ([]*Found, error) { return c.manyReceipts(ctx, leaves, ders) })
 }

@@ -118,6 +118,9 @@ func check(trust tlog.NoteVerifier, receipt []byte, leaf uint64, der []byte) (*F
 }
 
 func (c *Client) receipts(ctx context.Context, leaves []uint64, ders [][]byte) ([]*Found, error) {
+	if len(leaves) == 0 {
+		return nil, nil
+	}
 	q, err := json.Marshal(wire.Leaves{Leaves: leaves})
 	if err != nil {
 		return nil, err

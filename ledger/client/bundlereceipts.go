@@ -1,0 +1,95 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// denseRun is the number of receipts in one entry bundle from which it is cheaper to fetch the bundle.
+const denseRun = 32
+
+// manyReceipts is like receipts, but derives the receipts of neighbouring entries from their bundle. That spares the node
+// some 500 hashes for each. It asks for all receipts that it cannot derive.
+func (c *Client) manyReceipts(ctx context.Context, leaves []uint64, ders [][]byte) ([]*Found, error) {
+	out := make([]*Found, 0, len(leaves))
+	for first, end := 0, 0; first < len(leaves); first = end {
+		for end < len(leaves) && leaves[end]/tlog.TileWidth == leaves[first]/tlog.TileWidth {
+			end++
+		}
+		if end-first < denseRun {
+			continue
+		}
+		derived := c.deriveReceipts(ctx, leaves[first:end], ders[first:end])
+		if derived == nil {
+			break
+		}
+		sparse, err := c.receipts(ctx, leaves[len(out):first], ders[len(out):first])
+		if err != nil {
+			return nil, err
+		}
+		out = append(append(out, sparse...), derived...)
+	}
+	rest, err := c.receipts(ctx, leaves[len(out):], ders[len(out):])
+	if err != nil {
+		return nil, err
+	}
+	return append(out, rest...), nil
+}
+
+// deriveReceipts returns the verified receipts of certificates that share a bundle, or nil if anything fails. A bundle is a
+// subtree, so its entries' proofs differ only below its root, and one proof through that root verifies all of them.
+func (c *Client) deriveReceipts(ctx context.Context, leaves []uint64, ders [][]byte) []*Found {
+	raw, err := c.Receipt(ctx, leaves[0])
+	if err != nil {
+		return nil
+	}
+	trust := tlog.CachingVerifier(c.Following(ctx))
+	anchor, checkpoint, _, err := verify.Entry(trust, raw, ders[0])
+	if err != nil || anchor.Index != leaves[0] || slices.Max(leaves) >= checkpoint.Size {
+		return nil
+	}
+	tile, _ := tlog.TileAt(tlog.EntriesLevel, anchor.Index/tlog.TileWidth, checkpoint.Size)
+	if raw, err = c.get(ctx, c.tilePath(tile)); err != nil {
+		return nil
+	}
+	entries, err := tlog.SplitBundle(raw)
+	if err != nil || len(entries) != tile.Width {
+		return nil
+	}
+	hashes := make([]ledger.Hash, len(entries))
+	for i, e := range entries {
+		hashes[i] = tlog.LeafHash(e)
+	}
+	tree := tlog.NewChunkTree(hashes)
+	above := anchor.Path[len(tree.Path(anchor.Index%tlog.TileWidth)):]
+	out := make([]*Found, len(leaves))
+	for i, leaf := range leaves {
+		entry := entries[leaf%tlog.TileWidth]
+		before, after, _ := bytes.Cut(entry, ders[i])
+		proof := tlog.Proof{Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: before, After: after}), Index: leaf,
+			Path: append(tree.Path(leaf%tlog.TileWidth), above...), Note: anchor.Note}
+		if i == 0 {
+			if _, err := proof.Verify(trust, tlog.LeafHash(entry)); err != nil {
+				return nil
+			}
+		}
+		e, err := ledger.ParseEntry(entry)
+		if err != nil || e.Op == nil {
+			return nil
+		}
+		_, args, err := ledger.ParseBody(e.Op.Body)
+		p := ledger.PublicationOf(args)
+		if err != nil || p == nil || !bytes.Equal(p.Certificate, ders[i]) {
+			return nil
+		}
+		out[i] = &Found{Receipt: proof.Format(), Published: &verify.Published{Leaf: leaf, Profile: p.Profile, Effects: e.Op.Effects,
+			Log: checkpoint.Log(), Size: checkpoint.Size, CheckedAt: time.Unix(int64(checkpoint.Time), 0).UTC(), DER: ledger.Sum(ders[i])}}
+	}
+	return out
+}
