@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -137,6 +138,9 @@ func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, orde
 			n.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
 			continue
 		}
+		if tx.Tx.Work > 0 {
+			n.pause.proposed = n.cfg.Now()
+		}
 		if seen[tx.ID] {
 			continue
 		}
@@ -237,6 +241,9 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 	if err != nil {
 		a.n.cfg.Log.Warn("a block does not decode", "height", o.Height, "err", err)
 		return order.Members{}, order.ErrNoEffect // every member reaches the same result
+	}
+	if slices.ContainsFunc(b.Txs, func(tx *ledger.Parsed) bool { return tx.Tx.Work > 0 }) {
+		a.n.lastCalls.Store(a.n.cfg.Now().UnixMilli())
 	}
 	if a.n.exchange != nil {
 		if err := a.n.catchUpIfBehind(ctx); err != nil {

@@ -187,6 +187,7 @@ func (n *Node) finalise(o commit.Finalise) (commit.Input, error) {
 	for _, p := range o.Blocks {
 		for _, tx := range p.Block.Txs {
 			n.facts.done(tx)
+			n.pause.final(tx.ID)
 		}
 		n.answerFinal(p)
 	}

@@ -140,6 +140,7 @@ type Node struct {
 	compressed   compressedChunks
 	revocations  pendingRevocations
 	allowances   byteAllowances
+	lastCalls    atomic.Int64         // when a block with calls was last delivered, in Unix milliseconds
 	turns        atomic.Uint64        // calls of rotatedPeers
 	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running
 	tooOld       atomic.Bool          // catching up reached an unsupported protocol version
@@ -191,6 +192,7 @@ type Node struct {
 	opened         *ledger.OpeningMessage     // opening of the newest log; nil in log 0
 	fetchingBlock  bool                       // a block that a quorum voted for is being fetched
 	keys           *limiter
+	pause          callPause
 	lastNote       []byte
 	lastOrigin     string            // origin of lastNote
 	unwritten      []byte            // the newest checkpoint, if its file is not yet written

@@ -44,6 +44,7 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 	if done, err := n.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
 		return done, err
 	}
+	sent := n.broadcastEarly(ctx, tx, submission)
 	if err := n.accept(ctx, tx); err != nil {
 		return ledger.Result{}, err
 	}
@@ -51,7 +52,9 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 	case err != nil:
 		return ledger.Result{}, err
 	case x != nil:
-		n.broadcastRevocation(submission) // the peers write their copies in parallel
+		if !sent {
+			n.broadcastRevocation(submission) // the peers write their copies in parallel
+		}
 		if err := n.persistRevocation(ctx, x); err != nil {
 			return ledger.Result{}, err
 		}
@@ -175,7 +178,10 @@ func (n *Node) acceptable(tx *ledger.Parsed, fromPeer bool) error {
 			return reason.New(reason.RateLimited, "key %x", id)
 		}
 	}
-	return n.checkAllowance(head, tx, fromPeer)
+	if err = n.checkAllowance(head, tx, fromPeer); err == nil && urgent(tx) {
+		n.pause.note(tx.ID)
+	}
+	return err
 }
 
 // now returns the time that a block proposed now would have.

@@ -41,6 +41,9 @@ type PoolConfig struct {
 	// Account names the party that a transaction's submitter belongs to, usually an organisation. It must be fast and accept
 	// any input. If it is nil, each submitter has its own account.
 	Account func(tx []byte) string
+	// Pause is called before a block is filled while calls are waiting. It may block until a block can be proposed. If it
+	// returns a channel, blocks take no calls until that is closed. It may be nil.
+	Pause func(ctx context.Context) <-chan struct{}
 }
 
 // Pool holds the transactions that wait for a block. Its size in bytes is bounded. It is safe for concurrent use.
@@ -57,6 +60,7 @@ type Pool struct {
 	lanes   [2]lane
 	held    map[[32]byte]bool // SHA-256 of each pooled transaction, to ignore duplicates
 	arrived uint64            // the number of transactions that were ever added
+	work    uint64            // the contract work of the pooled transactions
 	yielded bool              // calls were left out of the last block in favour of revocations
 	wake    chan struct{}     // signals that a transaction was added
 }
@@ -101,7 +105,7 @@ func (p *Pool) Add(tx []byte) error {
 	if !p.lanes[which].add(name, t, &p.cfg) {
 		return ErrBusy
 	}
-	p.held[t.hash] = true
+	p.held[t.hash], p.work = true, p.work+t.work
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -113,10 +117,18 @@ func (p *Pool) Add(tx []byte) error {
 // come first. Together they declare no more contract work than a block allows. Take returns nil when ctx ends.
 func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	for ctx.Err() == nil {
-		if txs := p.take(limit, count); len(txs) > 0 {
+		p.mu.Lock()
+		calls := p.work > 0
+		p.mu.Unlock()
+		var pause <-chan struct{}
+		if calls && p.cfg.Pause != nil {
+			pause = p.cfg.Pause(ctx)
+		}
+		if txs := p.take(limit, count, pause != nil); len(txs) > 0 {
 			return txs
 		}
 		select {
+		case <-pause:
 		case <-ctx.Done():
 		case <-p.wake:
 		}
@@ -124,12 +136,12 @@ func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	return nil
 }
 
-func (p *Pool) take(limit, count int) (out [][]byte) {
+func (p *Pool) take(limit, count int, paused bool) (out [][]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never starve.
 	work := uint64(contract.MaxBlockWork)
-	if p.yielded = !p.yielded && len(p.lanes[Urgent].accounts) > 0; p.yielded {
+	if p.yielded = paused || !p.yielded && len(p.lanes[Urgent].accounts) > 0; p.yielded {
 		work = 0
 	}
 	for _, which := range []Lane{Urgent, Normal} {
@@ -141,7 +153,7 @@ func (p *Pool) take(limit, count int) (out [][]byte) {
 			}
 			t := l.remove(a)
 			delete(p.held, t.hash)
-			limit, work = limit-len(t.tx), work-t.work
+			limit, work, p.work = limit-len(t.tx), work-t.work, p.work-t.work
 			out = append(out, t.tx)
 		}
 		l.advanceClocks()
@@ -154,6 +166,7 @@ func (p *Pool) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	clear(p.held)
+	p.work = 0
 	for i := range p.lanes {
 		p.lanes[i] = newLane()
 	}
