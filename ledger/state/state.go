@@ -157,7 +157,7 @@ func (s *State) put(kind ledger.RecordKind, key []byte, v any) {
 
 // write writes an encoded record to this layer.
 func (s *State) write(kind ledger.RecordKind, key, v []byte) {
-	if filtered(kind, key) {
+	if filtered(kind, key) && s.filter != nil { // a dry run on a snapshot has no filter
 		s.filter.Add(key)
 	}
 	var k [1 + 2*len(ledger.Hash{})]byte // large enough for most keys, which avoids an allocation
