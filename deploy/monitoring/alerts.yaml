@@ -48,6 +48,14 @@ groups:
         annotations:
           summary: This replica's newest checkpoint of {{ $labels.channel }} is {{ $value }} s old
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratereplicalags
+      - alert: QuorateBackupOld
+        expr: time() - quorate_backup_timestamp_seconds > 2 * 86400
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has not been backed up in the last two days"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratebackupold
       - alert: QuoratePostQuantumLags
         expr: quorate_post_quantum_lag_seconds > 10
         for: 1m

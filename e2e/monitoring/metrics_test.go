@@ -157,6 +157,8 @@ func TestServiceKey(t *testing.T) {
 	used := 1 / float64(must(w.Client.OrganisationOf(t.Context(), org)).QuotaTotal)
 	w.wantGauge(w.service.Daemon, quota, "organisation_total op-one", used)
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
+	w.wantGauge(node, quota, "cas_in_use main/op-one", 1.0/ledger.MaxCAs)
+	w.wantGauge(node, quota, "cas_total main/op-one", 1.0/ledger.MaxCARecords)
 	if series := gauges(node, quota); !slices.Contains(slices.Collect(maps.Keys(series)), "organisation_bytes main/op-one") {
 		t.Errorf("the byte allowance is not among %v", series)
 	}

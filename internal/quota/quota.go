@@ -38,6 +38,30 @@ func OfKey(get ledger.GetRecord, id ledger.Hash, key *ledger.RegisteredKey, name
 	}, err
 }
 
+// OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
+// counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin keys.
+func OfCAs(cas []*ledger.CARecord, keys map[ledger.Hash]*ledger.RegisteredKey, name string, now time.Time) []daemon.Quota {
+	var reset, inUse, all uint64
+	for _, key := range keys {
+		if key.Role == ledger.KeyRoleAdmin || key.Role == ledger.KeyRoleRetired {
+			reset = max(reset, key.Decision)
+		}
+	}
+	for _, ca := range cas {
+		if ca.Leaf < reset {
+			continue
+		}
+		all++
+		if key := keys[ca.Key]; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() && (key == nil || len(key.Cuts) == 0) {
+			inUse++
+		}
+	}
+	return []daemon.Quota{
+		{Kind: "cas_in_use", Name: name, Used: inUse, Limit: ledger.MaxCAs},
+		{Kind: "cas_total", Name: name, Used: all, Limit: ledger.MaxCARecords},
+	}
+}
+
 // usage reads a usage record. The ledger resets the daily counts only at the first use on another day.
 func usage(get ledger.GetRecord, id []byte, now time.Time) (u ledger.Usage, err error) {
 	if _, err = get.Into(ledger.RecordUsage, id, &u); u.Day != ledger.MillisOf(now).Day() {

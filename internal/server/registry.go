@@ -3,7 +3,11 @@ package server
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/quota"
@@ -23,6 +27,10 @@ type registry struct {
 func (m *Member) monitor() {
 	d := m.Daemon
 	d.Metrics.MustRegister(newHealthMetrics(m.Listeners.channels, d.Now), newResponderMetrics(m.Listeners.responders))
+	if m.cfg.replica == nil { // A replica has nothing that the members lack.
+		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_backup_timestamp_seconds",
+			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, m.lastBackup))
+	}
 	d.WatchDisk(m.cfg.Data)
 	d.WatchDisk(m.cfg.Channels)
 	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistries(ctx).quotas })
@@ -33,6 +41,18 @@ func (m *Member) monitor() {
 		}
 		return items
 	})
+}
+
+// BackupSuffix turns the path of a member's data directory into that of an empty file, which each backup writes again.
+const BackupSuffix = ".backed-up"
+
+// lastBackup returns the time of the last backup in Unix seconds, or 0 if there is none.
+func (m *Member) lastBackup() float64 {
+	info, err := os.Stat(filepath.Clean(m.cfg.Data) + BackupSuffix)
+	if err != nil {
+		return 0
+	}
+	return float64(info.ModTime().Unix())
 }
 
 func (m *Member) readRegistries(ctx context.Context) (r registry) {
@@ -76,8 +96,10 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	for _, chunk := range chunks {
 		r.expiries = append(r.expiries, daemon.Expiry{Kind: "imported_devices", Name: channel, At: (chunk.AsOf + ledger.ImportLife).Time(), Automatic: true})
 	}
+	cas, keys := map[ledger.OrgID][]*ledger.CARecord{}, map[ledger.OrgID]map[ledger.Hash]*ledger.RegisteredKey{}
 	lastCA := map[*ledger.OrgRecord]int64{} // A CA that has a successor needs no attention.
 	err = eachRecord(ctx, reader, ledger.RecordCA, func(_ []byte, ca *ledger.CARecord) error {
+		cas[ca.Owner], keys[ca.Owner] = append(cas[ca.Owner], ca), map[ledger.Hash]*ledger.RegisteredKey{}
 		if org := orgs[ca.Owner]; org != nil && ca.NotAfter > now.Unix() {
 			lastCA[org] = max(lastCA[org], ca.NotAfter)
 		}
@@ -89,7 +111,10 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	for org, end := range lastCA {
 		r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_ca", Name: name(org), At: time.Unix(end, 0)})
 	}
-	return eachRecord(ctx, reader, ledger.RecordRegistry, func(id []byte, key *ledger.RegisteredKey) error {
+	err = eachRecord(ctx, reader, ledger.RecordRegistry, func(id []byte, key *ledger.RegisteredKey) error {
+		if own := keys[key.Owner]; own != nil {
+			own[ledger.Hash(id)] = key
+		}
 		org := orgs[key.Owner]
 		if org == nil || key.Line != nil && (key.Countersigned(org) || !key.Line.InForce(ledger.MillisOf(now))) {
 			return nil
@@ -99,6 +124,13 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 		}
 		return add(quota.OfKey(get, ledger.Hash(id), key, name(org), now))
 	})
+	if err != nil {
+		return err
+	}
+	for id, org := range orgs {
+		r.quotas = append(r.quotas, quota.OfCAs(cas[id], keys[id], name(org), now)...)
+	}
+	return nil
 }
 
 // eachRecord decodes all records of a kind.

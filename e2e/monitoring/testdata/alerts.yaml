@@ -15,6 +15,8 @@ tests:
       - {series: 'quorate_halted{job="quorate-Halted",instance="good"}', values: '0x40'}
       - {series: 'quorate_replica_lag_seconds{job="quorate-ReplicaLags",instance="bad"}', values: '91x40'}
       - {series: 'quorate_replica_lag_seconds{job="quorate-ReplicaLags",instance="good"}', values: '35x40'}
+      - {series: 'quorate_backup_timestamp_seconds{job="quorate-BackupOld",instance="bad"}', values: '-172800x40'}
+      - {series: 'quorate_backup_timestamp_seconds{job="quorate-BackupOld",instance="good"}', values: '-90000x40'}
       - {series: 'quorate_post_quantum_lag_seconds{job="quorate-PostQuantumLags",instance="bad"}', values: '11x40'}
       - {series: 'quorate_post_quantum_lag_seconds{job="quorate-PostQuantumLags",instance="good"}', values: '0x40'}
       - {series: 'quorate_post_quantum_missing_members{job="quorate-PostQuantumMemberMissing",instance="bad"}', values: '1x40'}
@@ -178,6 +180,8 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateAnswersGrowStale",alertstate="firing",job="quorate-AnswersGrowStale"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateReplicaLags",alertstate="firing",job="quorate-ReplicaLags"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateBackupOld",alertstate="firing",job="quorate-BackupOld"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuoratePostQuantumLags",alertstate="firing",job="quorate-PostQuantumLags"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

@@ -153,6 +153,9 @@ func (f *DirectoryCheck) Check() error {
 		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", f.Dir, err)
 	}
 	for _, n := range nodes {
+		if strings.HasSuffix(n.Name(), server.BackupSuffix) {
+			continue
+		}
 		if !n.IsDir() {
 			f.differs("nodes/"+n.Name(), "is not a node's directory")
 			continue
