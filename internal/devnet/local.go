@@ -26,6 +26,7 @@ func newestSet(dir string, founders *ledger.MemberSet, log *slog.Logger) (*ledge
 	for _, n := range nodes {
 		set, err := fsck.MemberSet(vfs.Default, filepath.Join(dir, "nodes", n.Name()))
 		switch {
+		case !n.IsDir(): // A backup leaves a file here.
 		case err != nil:
 			log.Warn("cannot read the member set from this node", "member", n.Name(), "err", err)
 		case set.Number > newest.Number:
