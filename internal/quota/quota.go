@@ -48,12 +48,10 @@ func OfCAs(cas []*ledger.CARecord, keys map[ledger.Hash]*ledger.RegisteredKey, n
 		}
 	}
 	for _, ca := range cas {
-		if ca.Leaf < reset {
-			continue
-		}
-		all++
-		if key := keys[ca.Key]; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() && (key == nil || len(key.Cuts) == 0) {
-			inUse++
+		if key := keys[ca.Key]; ca.Leaf >= reset {
+			if all++; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() && (key == nil || len(key.Cuts) == 0) {
+				inUse++
+			}
 		}
 	}
 	return []daemon.Quota{

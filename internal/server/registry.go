@@ -29,7 +29,12 @@ func (m *Member) monitor() {
 	d.Metrics.MustRegister(newHealthMetrics(m.Listeners.channels, d.Now), newResponderMetrics(m.Listeners.responders))
 	if m.cfg.replica == nil { // A replica has nothing that the members lack.
 		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_backup_timestamp_seconds",
-			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, m.lastBackup))
+			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, func() float64 {
+			if info, err := os.Stat(filepath.Clean(m.cfg.Data) + BackupSuffix); err == nil {
+				return float64(info.ModTime().Unix())
+			}
+			return 0
+		}))
 	}
 	d.WatchDisk(m.cfg.Data)
 	d.WatchDisk(m.cfg.Channels)
@@ -43,17 +48,8 @@ func (m *Member) monitor() {
 	})
 }
 
-// BackupSuffix turns the path of a member's data directory into that of an empty file, which each backup writes again.
+// BackupSuffix turns the path of a data directory into that of an empty file, which each backup writes again.
 const BackupSuffix = ".backed-up"
-
-// lastBackup returns the time of the last backup in Unix seconds, or 0 if there is none.
-func (m *Member) lastBackup() float64 {
-	info, err := os.Stat(filepath.Clean(m.cfg.Data) + BackupSuffix)
-	if err != nil {
-		return 0
-	}
-	return float64(info.ModTime().Unix())
-}
 
 func (m *Member) readRegistries(ctx context.Context) (r registry) {
 	for _, c := range m.Listeners.channels() {

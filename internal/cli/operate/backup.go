@@ -49,10 +49,8 @@ The backup has no private keys and no configuration file. See docs/guides/member
 		if err != nil {
 			return err
 		}
-		if c.Replica == nil {
-			if err := durable.WriteFile(filepath.Clean(c.Data)+server.BackupSuffix, nil, 0o600); err != nil {
-				cli.PrintLine(cmd.ErrOrStderr(), "The backup is complete, but the node's metrics will not show it: %v", err)
-			}
+		if err := durable.WriteFile(filepath.Clean(c.Data)+server.BackupSuffix, nil, 0o600); err != nil {
+			cli.PrintLine(cmd.ErrOrStderr(), "The backup is complete, but the node's metrics will not show it: %v", err)
 		}
 		return printCopied(cmd.OutOrStdout(), "backed up", done, *asJSON)
 	}
