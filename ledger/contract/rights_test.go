@@ -230,7 +230,7 @@ func TestSender(t *testing.T) {
 	for _, key := range []ledger.Signer{line, n.Signer(t, "acme-cells", "service.key"), device, admin} {
 		tx := parsed(t, newTx(t, n, ledger.EachAlone, 0), bodies([]*ledger.Call{newCall(t, "who", "", nil)}), key)
 		who, err := s.On(records).Sender(tx, s.Channel().Time, state.Direct{})
-		org, isAdmin := who.Org, who.Keys == state.AdminKeys
+		org, isAdmin := who.Org, who.Keys == state.WeakKeys // One admin is too few.
 		if err != nil || org != want || isAdmin != (key.KeyID() == admin.KeyID()) {
 			t.Errorf("key %x: got %v, admin %t, %v; want %v", key.KeyID(), org, isAdmin, err, want)
 		}

@@ -75,6 +75,9 @@ func TestByteAllowance(t *testing.T) {
 	if err := n.AcceptFromPeer(t.Context(), sign(junk, line)); err == nil {
 		t.Fatal("a peer can forward refusals beyond the allowance")
 	}
+	expect("a stolen admin key", reason.NotAuthorised, admins[:1], revoke(0))
+	n.UseUpAllowances(-1000)
+	expect("the stolen admin key again", reason.RateLimited, admins[:1], revoke(0))
 	expect("the admins", reason.Accepted, admins, change(0, ledger.Suspend, ledger.CertificateHold))
 	if used(state.AdminKeys) == 0 {
 		t.Fatal("a suspension costs nothing")

@@ -286,7 +286,7 @@ func (n *Node) poolAccount(raw []byte) string {
 	switch {
 	case err != nil || who.Org.IsZero():
 		return ""
-	case who.Keys == state.LineKeys || who.Keys == state.DeviceKeys:
+	case who.Keys == state.LineKeys || who.Keys == state.DeviceKeys || who.Keys == state.WeakKeys:
 		return who.Org.String()
 	}
 	return who.Org.String() + "/admins"

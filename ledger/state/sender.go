@@ -11,6 +11,8 @@ const (
 	GovernanceKeys KeyKind = "governance keys"
 	BlockKeys      KeyKind = "block keys"
 	DeviceKeys     KeyKind = "devices"
+	// WeakKeys are too few admin keys to act for their organisation, and keys that have lost their rights.
+	WeakKeys KeyKind = "lone admin keys and keys without rights"
 )
 
 // An Account is a party whose use of a node is limited. An organisation has one for each kind of key, so that a stolen key
@@ -28,8 +30,7 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 	id := tx.Tx.Signers[0]
 	registered := s.registry.signer(id)
 	if registered != nil && !registered.Unproven {
-		kinds := [...]KeyKind{ledger.KeyRoleLine: LineKeys, ledger.KeyRoleAdmin: AdminKeys, ledger.KeyRoleGovernance: GovernanceKeys}
-		return Account{Org: registered.Owner, Keys: kinds[registered.Role]}, nil
+		return s.registeredAccount(registered, tx.Tx.Signers), nil
 	}
 	k, err := s.KeyRecord(id)
 	if err != nil {
@@ -52,13 +53,22 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 	}
 	// Unproven claims come last, so that a rival cannot draw another's transactions into its own account.
 	if registered != nil {
-		return Account{Org: registered.Owner, Keys: AdminKeys}, nil
+		return s.registeredAccount(registered, tx.Tx.Signers), nil
 	}
 	if m, _ := s.registry.newestSet().ByBlockKey(id); m != nil {
 		return Account{Org: m.Org, Keys: BlockKeys}, nil
 	}
 	org, err := s.ResponsibleFor(id)
 	return Account{Org: org, Keys: DeviceKeys, Vendor: org}, err
+}
+
+// registeredAccount returns the account of the key k, which is the first of the signers.
+func (s *State) registeredAccount(k *ledger.RegisteredKey, signers []ledger.Hash) Account {
+	keys := [...]KeyKind{ledger.KeyRoleLine: LineKeys, ledger.KeyRoleAdmin: AdminKeys, ledger.KeyRoleGovernance: GovernanceKeys}[k.Role]
+	if keys == LineKeys && !s.Entitled(signers[0]) || keys == AdminKeys && !s.enoughAdmins(k.Owner, signers) {
+		keys = WeakKeys
+	}
+	return Account{Org: k.Owner, Keys: keys}
 }
 
 // DailyQuota returns how many certificates an organisation may publish in a day, or 0 if it is unknown.
