@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 // maxCallPause is the longest time for which a leader holds calls back.
@@ -73,6 +72,7 @@ func (n *Node) pauseCalls(ctx context.Context) (pause <-chan struct{}) {
 
 // broadcastEarly sends a small revocation to the peers without waiting for the loop, if that is executing calls. The leader
 // then knows of it before it proposes more. An entitled key must have signed it, and each peer checks it in full.
+// It must revoke something new, because no limit has been applied yet.
 func (n *Node) broadcastEarly(ctx context.Context, tx *ledger.Parsed, raw []byte) (sent bool) {
 	recent := n.cfg.Now().Sub(time.UnixMilli(n.lastCalls.Load())) < 5*time.Second
 	if !recent || n.exchange == nil || n.diverged.Load() || len(tx.Bodies) > maxMixed || !onlyRevokes(tx, 1) {
@@ -84,9 +84,12 @@ func (n *Node) broadcastEarly(ctx context.Context, tx *ledger.Parsed, raw []byte
 	}
 	defer v.release()
 	final := v.state.On(snapshot{ctx, v})
-	no, err := state.CheckTransaction(final, tx, n.now(final), n.facts)
-	if sent = no == nil && err == nil && slices.ContainsFunc(tx.Tx.Signers, final.Entitled); sent {
+	if !slices.ContainsFunc(tx.Tx.Signers, final.Entitled) {
+		return false
+	}
+	revoked, _ := n.firstRevocation(final, tx) // The caller meets any error again.
+	if revoked > 0 {
 		n.broadcastRevocation(raw)
 	}
-	return sent
+	return revoked > 0
 }
