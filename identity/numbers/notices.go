@@ -100,7 +100,8 @@ func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
 		if err := errors.Join(err1, err2); err != nil {
 			return err
 		}
-		valid[i] = n.Holder == holder && n.Recipient == c.Recipient && len(n.Person) == 32 && n.check(key, now) == nil
+		// A holder could otherwise fill this table, or contradict a statement, with notices to itself.
+		valid[i] = n.Holder == holder && n.Recipient == c.Recipient && holder != c.Recipient && len(n.Person) == 32 && n.check(key, now) == nil
 	}
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		for i, n := range notices {

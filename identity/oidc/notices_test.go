@@ -2,6 +2,7 @@ package oidc
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -91,6 +93,11 @@ func TestRecipientListsFalseNotices(t *testing.T) {
 	otherNumber.Number, otherPerson.Person, later.Expiry = "+8613800000002", digest("Mallory"), genuine.Expiry+1
 	three.copiesFrom("op-two", otherNumber, otherPerson, later)
 	three.copiesFrom("op-four", genuine)
+	own, key := genuine, ed25519.NewKeyFromSeed(must(one.cfg.Secrets.Key(ctx, "number-statements")))
+	own.Recipient, own.Person = "op-one", digest("Mallory")
+	own.Signature = ed25519.Sign(key, append([]byte("quorate/number/statement/1\n"),
+		ledger.Encode([]any{own.Number, own.Person, own.Holder, own.Recipient, own.Expiry})...))
+	three.copiesFrom("op-one", own) // The holder addresses a notice to itself.
 	if n := three.count("number_notices"); n != "0" {
 		t.Errorf("%s false notices were stored", n)
 	}
