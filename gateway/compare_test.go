@@ -49,7 +49,7 @@ func TestLightDecidesLikeFull(t *testing.T) {
 	rules := []gateway.Rule{{Profiles: []string{"small-cell"}, Vendors: []string{"acme-cells"}}, {Holders: []string{"op-one"}}}
 	startAll := func(light bool) (gateways []*running) {
 		for _, rule := range rules {
-			cfg := h.config(rule, h.Nodes...)
+			cfg := h.config(rule, h.Nodes[0], h.Nodes[0]) // Independence from a quorum's bulk revocation takes two answers.
 			cfg.Light = light
 			gateways = append(gateways, start(t, cfg))
 		}

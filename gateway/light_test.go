@@ -2,10 +2,12 @@ package gateway_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,11 +19,16 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/bootstrap"
+	"github.com/quorate-pki/quorate/internal/devnet"
 	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -103,7 +110,10 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 	h := newHistory(t)
 	good, goodOp := h.enrol("ACME-GOOD", false)
 	sold, _ := h.enrol("ACME-SOLD", false)
+	rekeyed, rekeyedOp := h.enrol("ACME-REKEYED", true)
 	cut, cutOp := h.enrol("ACME-CUT", true)
+	beforeRekey := h.fetchDevice(rekeyed.DER)
+	h.rekey(rekeyed) // The quorum's bulk revocation covers only the new key.
 	beforeSale := h.fetchDevice(sold.DER)
 	h.transfer(sold.DER, "op-one", "op-two")
 	h.cut(cut.Leaf, h.Governors(t)...)
@@ -116,6 +126,7 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 		"another certificate's receipt": {replace("/receipts", receipt), sold.DER, "503 peer-lookup-failed", "403 peer-not-allowed"},
 		"another device":                {replace("/devices", h.fetchDevice(good.DER)), cutOp, "503 peer-lookup-failed", "403 peer-revoked"},
 		"an ended activation":           {replace("/devices", beforeSale), sold.DER, "403 peer-deactivated", "403"},
+		"a hidden identity":             {replace("/devices", beforeRekey), rekeyedOp, "503 peer-lookup-failed", "403 peer-revoked"},
 		"no device":                     {replace("/devices", []byte(`{"devices":[{"certificates":[]}]}`)), goodOp, "503 peer-lookup-failed", "200"},
 		"no certificate, unsigned":      {replace("/certificates", []byte(`{"leaves":[null]}`)), goodOp, "403 peer-not-published", "200"},
 		"no activation": {func(path string, answer []byte) []byte {
@@ -143,6 +154,70 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 			both.wantEventually(t, c.der, c.want)
 		})
 	}
+}
+
+// startTwins runs two consortia from copies of one directory, as if the members had continued from a backup.
+func startTwins(t *testing.T) (twins [2]*history) {
+	dirs := [2]string{filepath.Join(t.TempDir(), "q"), filepath.Join(t.TempDir(), "q")}
+	check(t, bootstrap.Create(dirs[0], must(bootstrap.ReadGenesisFile("", 1)), time.Now()))
+	check(t, os.CopyFS(dirs[1], os.DirFS(dirs[0])))
+	check(t, filepath.WalkDir(dirs[1], func(name string, _ fs.DirEntry, _ error) error { return os.Chmod(name, 0o700) }))
+	for i, dir := range dirs {
+		members := must(must(devnet.Open(dir, bootstrap.QuietLog())).Start(context.Background(), "127.0.0.1:0"))
+		t.Cleanup(func() { check(t, server.StopAll(members)) })
+		n := &devnettest.Net{Dir: dir, Policy: filepath.Join(dir, bootstrap.PolicyName), Nodes: []string{members[0].URL}}
+		n.Client = must(client.New(client.Config{Nodes: n.Nodes, Policy: must(input.ReadPolicy(n.Policy))}))
+		twins[i] = &history{Net: &operatorstest.Net{Net: n}, t: t}
+	}
+	return twins
+}
+
+func TestLightRefusesAReceiptOfALostEntry(t *testing.T) {
+	t.Parallel()
+	twins := startTwins(t)
+	lost, h := twins[0], twins[1]
+	gone, heir := lost.Publish(t, "ACME-GONE"), h.Publish(t, "ACME-HEIR")
+	if gone.Leaf != heir.Leaf {
+		t.Fatalf("the certificates have the log indexes %d and %d", gone.Leaf, heir.Leaf)
+	}
+	h.Publish(t, "ACME-LATER")
+	replayed := map[string][]byte{"/certificates": fmt.Appendf(nil, `{"leaves":[%d]}`, gone.Leaf), "/devices": lost.fetchDevice(gone.DER),
+		"/receipts": lost.fetch("/receipts", wire.Leaves{Leaves: []uint64{gone.Leaf}})}
+	l := newLiar(t, h.Nodes[0])
+	l.lie(func(path string, answer []byte) []byte {
+		if lie := replayed[path]; lie != nil {
+			return lie
+		}
+		return answer
+	})
+	alone, both := start(t, h.config(acmeCells, l.url)), start(t, h.config(acmeCells, l.url, h.Nodes[0]))
+	h.await(alone)
+	wantIn(t, alone.ask(gone.DER), "503 peer-lookup-failed")
+	both.wantEventually(t, heir.DER, "200")
+}
+
+func TestLightLeavesASlowNode(t *testing.T) {
+	t.Parallel()
+	testtier.Soak(t)
+	h := newHistory(t)
+	d := h.Publish(t, "ACME-A")
+	// This node pads its updates with empty DEFLATE blocks, and never ends them.
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/v1/main/snapshot/") {
+			return // An empty answer shows that it is alive.
+		}
+		w.Write(append(ledger.SnapshotHead(h.fetch("/epoch", nil)), 0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0))
+		for tick := time.Tick(100 * time.Millisecond); r.Context().Err() == nil; <-tick {
+			w.Write([]byte{0, 0, 0, 0xff, 0xff})
+			w.(http.Flusher).Flush()
+		}
+	}))
+	t.Cleanup(slow.Close)
+	g := start(t, h.config(acmeCells, slow.URL, h.Nodes[0]))
+	g.wantEventually(t, d.DER, "200")
+	eventually(t, "an update times out", func() bool { return strings.Contains(g.file("log"), "deadline exceeded") })
+	revoke(t, h.Net, d)
+	g.wantEventually(t, d.DER, "403 peer-revoked")
 }
 
 func TestLightKeepsItsSnapshot(t *testing.T) {

@@ -27,6 +27,15 @@ type following struct {
 	ctx   context.Context
 	c     *Client
 	asked atomic.Bool
+	wrong atomic.Pointer[error] // the first failure of the context's tree check
+}
+
+type treeCheckKey struct{}
+
+// WithTreeCheck returns a context in which a client accepts a checkpoint only if check accepts its tree too. Cosignatures
+// do not show that two proofs are about the same history, because members may have lost entries and reused their indexes.
+func WithTreeCheck(ctx context.Context, check func(tlog.Checkpoint) error) context.Context {
+	return context.WithValue(ctx, treeCheckKey{}, check)
 }
 
 // Following returns a verifier that checks checkpoints against the known member sets, and fetches newer sets if that
@@ -38,6 +47,21 @@ func (c *Client) Following(ctx context.Context) tlog.NoteVerifier { return &foll
 
 // Verify implements tlog.NoteVerifier.
 func (t *following) Verify(note []byte) (*tlog.Verified, error) {
+	if err := t.wrong.Load(); err != nil {
+		return nil, *err
+	}
+	v, err := t.cosigned(note)
+	if check, ok := t.ctx.Value(treeCheckKey{}).(func(tlog.Checkpoint) error); ok && err == nil {
+		if err = check(v.Checkpoint); err != nil {
+			err = untrusted("checking the tree of a proof: %v", err)
+			t.wrong.Store(&err)
+			return nil, err
+		}
+	}
+	return v, err
+}
+
+func (t *following) cosigned(note []byte) (*tlog.Verified, error) {
 	v, err := t.c.Verify(note)
 	if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature || t.asked.Swap(true) {
 		return v, err

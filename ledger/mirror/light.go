@@ -33,7 +33,7 @@ const (
 	nodeTurn      = 3 * time.Second // with one node, which could otherwise withhold updates unnoticed
 	updatePause   = 50 * time.Millisecond
 	failurePause  = 500 * time.Millisecond
-	updateTimeout = time.Minute
+	updateTimeout = time.Minute // for the first snapshot; an update gets one turn, and twice as long after each timeout
 )
 
 // LightConfig configures a [Light]. Log is optional.
@@ -58,8 +58,9 @@ type Light struct {
 	slots   *share.Slots
 	lookups atomic.Uint64
 
-	updating sync.Mutex // held while the snapshot is updated or saved; it guards saved and the tree of the position
+	updating sync.Mutex // held while the snapshot is updated or saved; it guards these and the tree of the position
 	saved    time.Time
+	patience time.Duration // for an update, so that a node cannot hold revocations back by sending one slowly
 
 	mu      sync.Mutex
 	known   *knowledge
@@ -91,7 +92,7 @@ type position struct {
 func OpenLight(cfg LightConfig) (*Light, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	k := newKnowledge(postQuantum(cfg.Client))
-	l := &Light{cfg: cfg, nodes: cfg.Client.Each(), known: k, pending: map[ledger.Hash]*lookup{},
+	l := &Light{cfg: cfg, nodes: cfg.Client.Each(), known: k, pending: map[ledger.Hash]*lookup{}, patience: nodeTurn,
 		slots: share.NewSlots(lookupSlots, clientLookups).WithEviction(0, lookupTimeout)}
 	l.queued.L = &l.mu
 	var stored position
@@ -227,7 +228,10 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	if size > 0 && size <= s.Size && k.updated.Load() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
+	if s.statuses == nil {
+		l.patience = updateTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.patience)
 	defer cancel()
 	cuts, last := s.cuts, k.position.Tree
 	next, err := l.cfg.Client.Snapshot(ctx, s.statuses, func(next *verify.Snapshot) (err error) {
@@ -238,13 +242,17 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 			err = l.cfg.Client.Continues(ctx, last, next.Tree())
 		}
 		if hash := next.QuorumCuts; err == nil && hash != nil && (len(s.cuts) == 0 || *hash != *s.statuses.QuorumCuts) {
-			cuts, err = l.fetchCuts(ctx, *hash, s.cuts)
+			cuts, err = l.fetchCuts(ctx, &next.Epoch, s.cuts)
 		}
 		return err
 	})
 	if err != nil {
+		if size == 0 && ctx.Err() != nil {
+			l.patience = min(2*l.patience, updateTimeout)
+		}
 		return fmt.Errorf("updating the snapshot in %s: %w", l.cfg.Dir, err)
 	}
+	l.patience = nodeTurn
 	if k.position.Tree = next.Tree(); next.Tree() != last {
 		l.mu.Lock()
 		data, _ := json.Marshal(k.position) // It cannot fail.
@@ -258,15 +266,35 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	return err
 }
 
-// fetchCuts returns the quorum's bulk revocations that an epoch's hash commits to. known are the first of them.
-func (l *Light) fetchCuts(ctx context.Context, hash ledger.Hash, known []cut) ([]cut, error) {
-	indexes, err := l.cfg.Client.QuorumCuts(ctx, hash)
+// covers makes sure that the snapshot's tree extends a tree, and so has the statuses of that tree's entries.
+func (l *Light) covers(ctx context.Context, tree tlog.Checkpoint) error {
+	if k, s := l.current(); !k.updated.Load() || s.Size < tree.Size {
+		if err := l.update(ctx, tree.Size); err != nil {
+			return err
+		}
+	}
+	_, s := l.current()
+	if s.statuses == nil {
+		return errors.New("the trust policy was replaced")
+	}
+	return l.cfg.Client.Continues(ctx, tree, s.statuses.Tree())
+}
+
+// fetchCuts returns the quorum's bulk revocations that an epoch commits to. known are the first of them.
+func (l *Light) fetchCuts(ctx context.Context, epoch *verify.Epoch, known []cut) ([]cut, error) {
+	indexes, err := l.cfg.Client.QuorumCuts(ctx, *epoch.QuorumCuts)
 	if err != nil {
 		return nil, err
 	}
+	sameHistory := client.WithTreeCheck(ctx, func(tree tlog.Checkpoint) error {
+		if tree.Size < epoch.Size {
+			return l.cfg.Client.Continues(ctx, tree, epoch.Tree())
+		}
+		return l.cfg.Client.Continues(ctx, epoch.Tree(), tree)
+	})
 	cuts := append([]cut{}, known...)
 	for _, index := range indexes[min(len(known), len(indexes)):] {
-		event, err := l.cfg.Client.Event(ctx, index)
+		event, err := l.cfg.Client.Event(sameHistory, index)
 		if err != nil {
 			return nil, err
 		}

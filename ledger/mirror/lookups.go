@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -48,7 +49,7 @@ type watched struct {
 	certificate *certificateRecord // nil if it is not published or the lookup failed
 	device      *deviceRecord
 	err         error
-	confirmed   int       // the number of the quorum's bulk revocations when every node was last asked about the device
+	confirmed   int       // the number of the quorum's bulk revocations when enough nodes last showed the device
 	retry       time.Time // until when a refusal stands without a new lookup
 }
 
@@ -119,7 +120,8 @@ func (l *Light) evaluate(k *knowledge, s *State, hash ledger.Hash, w *watched) (
 		return nil, false
 	case s.statuses.Status(c.Index) != ledger.Good:
 		return c, true
-	case c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed != len(s.cuts):
+	case c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed < len(s.cuts) &&
+		s.cuts[len(s.cuts)-1].Index > w.device.Activation:
 		// The quorum may have revoked an identity certificate that is newer than the records, or that a node left out.
 		if identity, _ := s.identity(w.device); identity.Status != ledger.Good && c.Status == ledger.Good {
 			return nil, false
@@ -180,18 +182,15 @@ func (l *Light) runLookups(ctx context.Context) {
 
 // runBatch performs lookups. It calls next once only those are left for which one node's word is not enough.
 func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout+opinionTimeout)
+	limited, cancel := context.WithTimeout(ctx, lookupTimeout+opinionTimeout)
 	defer cancel()
+	ctx = client.WithTreeCheck(limited, func(tree tlog.Checkpoint) error { return l.covers(limited, tree) })
 	k, _ := l.current()
 	batch = l.finish(batch, l.fetchCertificates(ctx, k, batch), false)
-	_, s := l.current()
 	batch = l.finish(batch, l.fetchDevices(ctx, k, batch, lookupTimeout, l.cfg.Client), false)
 	var err error
 	if next(); len(l.nodes) > 1 {
 		err = l.fetchDevices(ctx, k, batch, opinionTimeout, l.nodes...)
-	}
-	for i := 0; i < len(batch) && err == nil; i++ {
-		batch[i].result.confirmed = len(s.cuts)
 	}
 	l.finish(batch, err, true)
 }
@@ -206,7 +205,7 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 			return false
 		}
 		if cause := cmp.Or(w.err, err); c == nil && (cause != nil || w.certificate != nil) {
-			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cmp.Or(cause, errors.New("no node shows its device")))
+			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cmp.Or(cause, errors.New("too few nodes show its device")))
 		}
 		to, from := &w.under.admitted, &w.under.refused
 		if c == nil || !l.cfg.Admits(c) {
@@ -232,16 +231,16 @@ func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lo
 	}
 	// An absence is never final here, so its age does not matter.
 	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(*verify.Epoch) error { return nil })
-	records, newest, owners := make([]*certificateRecord, len(batch)), uint64(0), []ledger.OrgID{}
+	records, owners := make([]*certificateRecord, len(batch)), []ledger.OrgID{}
 	for i, r := range results {
 		if f := r.Found; f != nil {
 			records[i], batch[i].result.err = foundRecord(f, ders[i])
-			newest, owners = max(newest, f.Leaf), append(owners, *f.Effects.Owner)
+			owners = append(owners, *f.Effects.Owner)
 		} else if !r.Unknown() {
 			batch[i].result.err = r.Err
 		}
 	}
-	if err = cmp.Or(err, l.cover(ctx, k, newest, owners)); err != nil {
+	if err = cmp.Or(err, l.fetchNames(ctx, k, owners)); err != nil {
 		return err
 	}
 	for i, x := range batch {
@@ -263,12 +262,14 @@ func foundRecord(f *client.Found, der []byte) (*certificateRecord, error) {
 }
 
 // fetchDevices fetches the devices that the publications name. A node can leave entries out but cannot invent any, so
-// the most complete answer wins. fetchDevices fails if no source answers.
+// the most complete answer wins. It is confirmed if f+1 sources show the device, and at least two, because a source may be a
+// replica. fetchDevices fails if no source answers.
 func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup, timeout time.Duration, sources ...*client.Client) error {
 	var ids []ledger.Hash
 	for _, x := range batch {
 		ids = append(ids, *x.result.certificate.Device)
 	}
+	_, before := l.current()
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answers, errs := make([][]*client.Device, len(sources)), make([]error, len(sources))
@@ -281,23 +282,27 @@ func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup,
 	if requests.Wait(); !slices.Contains(errs, nil) {
 		return errs[0]
 	}
-	best, newest, names := make([]*deviceRecord, len(batch)), uint64(0), []ledger.OrgID{}
+	best, shown, names := make([]*deviceRecord, len(batch)), make([]int, len(batch)), []ledger.OrgID{}
 	for _, devices := range answers {
 		for i, d := range devices {
 			if d == nil || d.ID != ids[i] {
 				continue
 			}
 			w := batch[i].result
+			shown[i]++
 			if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), cmp.Or(best[i], w.device).extent()) > 0 {
-				best[i], newest, names = r, max(newest, r.extent()[0], r.Activation), append(names, d.Owner, d.Holder)
+				best[i], names = r, append(names, d.Owner, d.Holder)
 			}
 		}
 	}
-	if err := l.cover(ctx, k, newest, names); err != nil {
+	if err := l.fetchNames(ctx, k, names); err != nil {
 		return err
 	}
 	for i, x := range batch {
 		x.result.device = cmp.Or(best[i], x.result.device)
+		if shown[i] > max(1, l.cfg.Client.Trust().Policy().F()) {
+			x.result.confirmed = len(before.cuts)
+		}
 	}
 	return nil
 }
@@ -328,8 +333,8 @@ func (d *deviceRecord) extent() []uint64 {
 	return []uint64{d.Identities[len(d.Identities)-1].Index, d.Activation, uint64(len(d.Identities))}
 }
 
-// cover makes sure that the Light has the status of a log index, unless that is 0, and the names of organisations.
-func (l *Light) cover(ctx context.Context, k *knowledge, index uint64, organisations []ledger.OrgID) error {
+// fetchNames makes sure that the Light has the names of organisations.
+func (l *Light) fetchNames(ctx context.Context, k *knowledge, organisations []ledger.OrgID) error {
 	for _, id := range organisations {
 		if _, s := l.current(); s.organisations[id] != "" {
 			continue
@@ -344,10 +349,7 @@ func (l *Light) cover(ctx context.Context, k *knowledge, index uint64, organisat
 		k.names = names
 		l.mu.Unlock()
 	}
-	if index == 0 || k.updated.Load() && index < l.Size() {
-		return nil
-	}
-	return l.update(ctx, index+1)
+	return nil
 }
 
 // recent remembers the records that were used last, in two generations of limited weight.
