@@ -164,14 +164,14 @@ func TestReplicaFollowsMembersAndLogs(t *testing.T) {
 	r.serves(changed)
 
 	// A quorum of the earlier set is no longer enough.
-	head := r.grow(2)
+	r.grow(2)
 	r.log.Cosign(at, "ca-a", "ca-b", "ca-c")
 	byFormer, _ := r.log.Head(t.Context())
 	if err := r.copy.Append(r.log.Leaves[r.sent:], byFormer.Note); err == nil || r.copy.Position().Size != changed.Size {
 		t.Fatalf("a checkpoint of the former members: %v", err)
 	}
 	r.log.Elect(next)
-	head = r.cosign(2)
+	head := r.cosign(2)
 	r.send(head, head)
 	r.serves(head)
 
