@@ -221,6 +221,7 @@ func (c *charts) checkRefusals() {
 		{"ca-a", "member", "config.listen=127.0.0.1:8440", "other pods cannot reach"},
 		{"operator", "service", "config.database=service.db", "must be a postgres:// URL"},
 		{"operator", "service", "config.database=postgres://quorate:secret@db/quorate", "has a password"},
+		{"operator", "service", "config.https.listen=", "set config.https.listen"},
 		{"gateway", "gateway", "secret=", "set secret"},
 	} {
 		if err := c.apply(tt.release, tt.chart, strings.Fields(tt.values)...); err == nil || !strings.Contains(err.Error(), tt.want) {
