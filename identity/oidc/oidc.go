@@ -222,7 +222,12 @@ func (p *Provider) Run(ctx context.Context) {
 	sites.Go(func() {
 		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.recordRotations)
 	})
+	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain provides
+	// both. If it fails, those tasks start too, and report what they lack.
+	maintained := make(chan struct{})
+	tried := sync.OnceFunc(func() { close(maintained) })
 	sites.Go(func() {
+		<-maintained
 		daemon.Every(ctx, p.cfg.Logger, "renew the statements about ported numbers", 15*time.Minute, func(ctx context.Context) error {
 			_, err := p.RenewStatements(ctx)
 			return err
@@ -231,11 +236,13 @@ func (p *Provider) Run(ctx context.Context) {
 	copiers := map[string]*numbers.Copier{}
 	copyNotices := func(ctx context.Context) error { return p.copyNotices(ctx, copiers) }
 	sites.Go(func() {
+		<-maintained
 		daemon.Every(ctx, p.cfg.Logger, "copy the notices about ported numbers", time.Minute, copyNotices)
 	})
 	var swept time.Time
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
+		tried()
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
 			err, swept = errors.Join(p.forgetErasedVisitors(ctx), p.sessions.trim(ctx), p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}

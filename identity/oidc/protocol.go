@@ -138,7 +138,7 @@ func (pr *protocol) clientOptions() []provider.Option {
 	return []provider.Option{
 		// The library reads clients from a store only if it has dynamic registration. mount leaves that endpoint out.
 		provider.WithDCR(pr),
-		// No registration has a URL for the library to fetch. This keeps a future one away from http.DefaultClient.
+		// No registration has a URL for the library to fetch. A future one gets the outbound client's limits.
 		provider.WithHTTPClientFunc(func(context.Context) *http.Client { return pr.web }),
 		provider.WithNoneAuthn(),
 		provider.WithSecretBasicAuthn(),
