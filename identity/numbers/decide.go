@@ -74,11 +74,12 @@ type Assertion struct {
 	Operator, DID, Number string
 	Statement             *Statement // what the operator shows; may be nil
 	Salt                  string     // what the holder shows instead, for a person who has ported back
+	Former                []Owner    // what either shows to end the notices about the number's former owners
 }
 
-// contradicts reports whether one of these commitments is to another person than the assertion's.
-func (a Assertion) contradicts(noticed [][]byte, salt string) bool {
-	return slices.ContainsFunc(noticed, func(c []byte) bool { return !bytes.Equal(c, commitment(a.Number, a.DID, salt)) })
+// contradicts reports whether one of these notices is about another person than the assertion's.
+func (a Assertion) contradicts(noticed []Notice, salt string) bool {
+	return slices.ContainsFunc(noticed, func(n Notice) bool { return !bytes.Equal(n.Person, commitment(a.Number, a.DID, salt)) })
 }
 
 // Facts are what the deciding party knows about a number.
@@ -89,8 +90,8 @@ type Facts struct {
 	// the DID of the person who has it, if that is known.
 	Ported     bool
 	PortedWith string
-	// Noticed has the commitments in the current notices about the number.
-	Noticed [][]byte
+	// Noticed has the Person and the Recipient of each current notice about the number.
+	Noticed []Notice
 	// Subscriber is the DID of the party's own subscriber with this number, if it has one.
 	Subscriber string
 }

@@ -13,7 +13,7 @@ func TestDecide(t *testing.T) {
 	now, key := time.Unix(1_900_000_000, 0), ed25519.NewKeyFromSeed(make([]byte, 32))
 	sign := func(s *Statement) { s.Signature = ed25519.Sign(key, s.notice().message()) }
 	notHeld, bad := reason.NumberNotHeld, reason.BadNumberStatement
-	of := func(did string) [][]byte { return [][]byte{commitment(number, did, "salt")} }
+	of := func(did string) []Notice { return []Notice{{Person: commitment(number, did, "salt")}} }
 	for _, c := range []struct {
 		name   string
 		change func(*Assertion, *Statement, *Facts)

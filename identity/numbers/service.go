@@ -158,22 +158,22 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 // readOwners sets Subscriber and Noticed with one statement. The holder and the subscriber's operator go by their own
 // records, so no notice counts for them.
 func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error {
-	query, args := `SELECT did, CAST(NULL AS BYTEA) FROM persons WHERE phone = $1`, []any{number}
+	query, args := `SELECT did, CAST(NULL AS BYTEA), '' FROM persons WHERE phone = $1`, []any{number}
 	if f.Holder != s.self {
-		query += ` UNION ALL SELECT '', person FROM number_notices WHERE phone = $1 AND holder = $2 AND expires > $3`
+		query += ` UNION ALL SELECT '', person, recipient FROM number_notices WHERE phone = $1 AND holder = $2 AND expires > $3`
 		args = append(args, f.Holder, s.cfg.Now().Unix())
 	}
 	type row struct {
-		did    string
-		person []byte
+		did string
+		Notice
 	}
-	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.person} }, query, args...)
+	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.Person, &r.Recipient} }, query, args...)
 	for _, r := range rows {
 		if r.did != "" {
 			f.Subscriber, f.Noticed = r.did, nil
 			break
 		}
-		f.Noticed = append(f.Noticed, r.person)
+		f.Noticed = append(f.Noticed, r.Notice)
 	}
 	return err
 }
@@ -203,6 +203,9 @@ func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement,
 // Check decides another operator's assertion, and remembers a statement that it accepts.
 func (s *Service) Check(ctx context.Context, a Assertion) error {
 	st, err := s.read(ctx, a.Number)
+	if err == nil {
+		err = s.dropEnded(a, &st.Facts)
+	}
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,12 @@ type Request struct {
 	DID    string `json:"did"`
 }
 
+// A Grant is a statement with what its recipient needs to end the notices about the number's former owners.
+type Grant struct {
+	Statement
+	Former []Owner `json:"former,omitempty"`
+}
+
 // left reports whether the holder's own records say that a number of its range has left with a person, whom an operator
 // serves now. The number follows that person through further portings.
 func (st *state) left(did, operator string) bool {
@@ -41,7 +47,7 @@ func (st *state) left(did, operator string) bool {
 // Issue signs statements for the operator to, which the caller has authenticated. It leaves out the requests that it
 // refuses, without a reason, so that the operator learns nothing about other people's numbers. salt returns a secret
 // that depends only on its arguments.
-func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt func(number, did string) string) (issued []Statement, err error) {
+func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt func(number, did string) string) (issued []Grant, err error) {
 	if len(requests) > MaxRequests {
 		return nil, reason.New(reason.TooLarge, "a request names at most %d numbers", MaxRequests)
 	}
@@ -77,9 +83,14 @@ func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt
 		if err != nil {
 			return nil, err
 		}
-		if stored {
-			issued = append(issued, t)
+		if !stored {
+			continue
 		}
+		former, err := s.FormerOwners(ctx, t.DID, t.Number)
+		if err := errors.Join(err, s.storeOwners(ctx, t.Number, false, Owner{t.DID, t.Salt, t.Expires})); err != nil {
+			return nil, err
+		}
+		issued = append(issued, Grant{t, former})
 	}
 	return issued, nil
 }
@@ -120,7 +131,7 @@ func (s *Service) ReplaceKey(ctx context.Context) error {
 }
 
 // An Requester sends requests to the holder of a range, and returns the result of its Issue.
-type Requester func(ctx context.Context, holder string, requests []Request) ([]Statement, error)
+type Requester func(ctx context.Context, holder string, requests []Request) ([]Grant, error)
 
 // A Renewal counts the subscribers with numbers of other operators' ranges whose statements were due.
 type Renewal struct {
@@ -214,8 +225,11 @@ func (o *obtainer) fetch(ctx context.Context, holder string, requests []Request)
 	}
 	for _, r := range requests {
 		a := Assertion{Operator: o.self, DID: r.DID, Number: r.Number}
-		if i := slices.IndexFunc(issued, func(t Statement) bool { return t.Number == r.Number }); i >= 0 {
-			a.Statement = &issued[i]
+		if i := slices.IndexFunc(issued, func(g Grant) bool { return g.Number == r.Number }); i >= 0 {
+			a.Statement = &issued[i].Statement
+			if err := o.storeOwners(ctx, r.Number, true, issued[i].Former...); err != nil {
+				return err
+			}
 		}
 		switch err := o.Check(ctx, a); {
 		case err == nil:
@@ -232,8 +246,10 @@ func (o *obtainer) fetch(ctx context.Context, holder string, requests []Request)
 // purge deletes the records of numbers that have returned to their holders, and the statements that have expired. It
 // keeps those of the operator's subscribers, for Expiries.
 func (s *Service) purge(ctx context.Context) error {
-	if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM number_notices WHERE expires <= $1`, s.cfg.Now().Unix()); err != nil {
-		return err
+	for _, table := range []string{"number_notices", "number_owners"} {
+		if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM `+table+` WHERE expires <= $1`, s.cfg.Now().Unix()); err != nil {
+			return err
+		}
 	}
 	for after := ""; ; {
 		page, err := s.Ported(ctx, after, pageSize)

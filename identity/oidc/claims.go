@@ -109,11 +109,12 @@ type release struct {
 	Claims       []string           `json:"claims,omitempty"` // the choices that the person released
 	Attributes   map[string]any     `json:"attributes,omitempty"`
 	Proof        *login.Proof       `json:"proof,omitempty"`
-	Line         *camara.Line       `json:"line,omitempty"`        // for the CAMARA APIs
-	Seed         string             `json:"seed,omitempty"`        // for another operator; see Provider.subject
-	Statement    *numbers.Statement `json:"statement,omitempty"`   // for another operator, with a ported number
-	NumberSalt   string             `json:"number_salt,omitempty"` // for another operator, with a number of the home operator's range
-	Home         string             `json:"-"`                     // the operator that endorses the person
+	Line         *camara.Line       `json:"line,omitempty"`          // for the CAMARA APIs
+	Seed         string             `json:"seed,omitempty"`          // for another operator; see Provider.subject
+	Statement    *numbers.Statement `json:"statement,omitempty"`     // for another operator, with a ported number
+	NumberSalt   string             `json:"number_salt,omitempty"`   // for another operator, with a number of the home operator's range
+	FormerOwners []numbers.Owner    `json:"former_owners,omitempty"` // for another operator, with a recycled number
+	Home         string             `json:"-"`                       // the operator that endorses the person
 }
 
 // pick returns the attributes that belong to the released choices.

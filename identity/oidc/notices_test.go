@@ -139,3 +139,51 @@ func TestNoticesComeInPages(t *testing.T) {
 		t.Errorf("the pages have %d, %d and %d notices about %d numbers", len(first.Notices), len(second.Notices), len(rest.Notices), len(seen))
 	}
 }
+
+// A former recipient keeps listing its notice, although the ledger shows that it no longer serves the person.
+func TestFormerRecipientKeepsANotice(t *testing.T) {
+	t.Run("SQLite", func(t *testing.T) {
+		w := newWorld(t)
+		testFormerRecipient(t, w.operator("op-one"), w.operator("op-three"))
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		testtier.Soak(t)
+		w := newWorld(t)
+		testFormerRecipient(t, w.operatorOn("op-one", storetest.Postgres(t)), w.operatorOn("op-three", storetest.Postgres(t)))
+	})
+}
+
+func testFormerRecipient(t *testing.T, one, three *operator) {
+	ctx, two, four := t.Context(), one.operator("op-two"), one.operator("op-four")
+	shop, alice := four.register(Registration{}), one.enrol(aliceNumber, "Alice")
+	testkit.Must(two.PortIn(ctx, alice.porting(two, nil)))
+	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
+	four.copiesFrom("op-two", testkit.Must(two.numbers.Notices(ctx, numbers.Cursor{})).Notices...)
+
+	// The holder's word does not end the notice while op-two serves Alice.
+	one.report(person.Change{Person: aliceNumber, Event: person.Recycled})
+	nina := one.enrol(aliceNumber, "Nina")
+	shop.expectNumber(one, nina, aliceNumber, false)
+
+	expect(t, two.cfg.Persons.Erase(ctx, alice.did), reason.Accepted)
+	one.expectRenewal(0, 0)
+	shop.expectNumber(one, nina, aliceNumber, true)
+
+	// The evidence follows the number to its next recipient, and does not end that one's notice.
+	testkit.Must(three.PortIn(ctx, nina.porting(three, nil)))
+	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
+	four.copiesFrom("op-three", testkit.Must(three.numbers.Notices(ctx, numbers.Cursor{})).Notices...)
+	shop.expectNumber(one, one.enrol(aliceNumber, "Mallory"), aliceNumber, false)
+	shop.expectNumber(three, three.phoneWith(nina.did, nina.card), aliceNumber, true)
+
+	one.skip(numbers.Lifetime)
+	for _, o := range []*operator{one, three} {
+		expect(t, o.Maintain(ctx), reason.Accepted)
+	}
+	for _, o := range []*operator{one, three} {
+		testkit.Must(o.RenewStatements(ctx))
+		if o.count("number_owners WHERE did = '"+alice.did+"'") != "0" {
+			t.Errorf("%s keeps Alice's DID after her statement has expired", o.cfg.Ledger.Operator())
+		}
+	}
+}

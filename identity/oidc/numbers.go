@@ -28,8 +28,8 @@ const (
 
 // statements is both messages about statements.
 type statements struct {
-	Requests []numbers.Request   `json:"requests,omitempty"`
-	Issued   []numbers.Statement `json:"issued,omitempty"`
+	Requests []numbers.Request `json:"requests,omitempty"`
+	Issued   []numbers.Grant   `json:"issued,omitempty"`
 }
 
 // verifyNumber sets phone_number_verified in a release, whatever the home operator said, and removes a number that is
@@ -54,12 +54,15 @@ func (r *release) verifyNumber(check func(number string) error) error {
 	return err
 }
 
-// verifyOwnNumber is verifyNumber for a subscriber. It adds the statement if the person has released a ported number.
+// verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for it.
 func (p *Provider) verifyOwnNumber(ctx context.Context, r *release) error {
 	r.Home = p.cfg.Ledger.Operator()
 	return r.verifyNumber(func(number string) (err error) {
 		if r.Statement, err = p.numbers.CheckOwn(ctx, r.DID, number); err == nil && r.Statement == nil {
 			r.NumberSalt = p.numberSalt(number, r.DID)
+		}
+		if err == nil {
+			r.FormerOwners, err = p.numbers.FormerOwners(ctx, r.DID, number)
 		}
 		return err
 	})
@@ -74,7 +77,7 @@ func (p *Provider) numberSalt(number, did string) string {
 func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
 	r.Home = home
 	return r.verifyNumber(func(number string) error {
-		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt}
+		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt, Former: r.FormerOwners}
 		err := p.numbers.Check(ctx, a)
 		if is(err, reason.BadNumberStatement) && p.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
 			err = p.numbers.Check(ctx, a)
@@ -92,7 +95,7 @@ func (p *Provider) RenewStatements(ctx context.Context) (numbers.Renewal, error)
 }
 
 // askForStatements is a numbers.Requester.
-func (p *Provider) askForStatements(ctx context.Context, holder string, requests []numbers.Request) ([]numbers.Statement, error) {
+func (p *Provider) askForStatements(ctx context.Context, holder string, requests []numbers.Request) ([]numbers.Grant, error) {
 	var answer statements
 	err := p.askHome(ctx, holder, question{statementsPath, typeStatementRequest, typeStatements}, statements{Requests: requests}, &answer)
 	return answer.Issued, err

@@ -26,6 +26,17 @@ CREATE TABLE number_notices (
 CREATE INDEX number_notices_by_expiry ON number_notices (expires);
 CREATE INDEX number_notices_by_recipient ON number_notices (recipient, listed);
 
+-- Whom the statements about a number have named, until they expire. The holder and the number's next recipient keep this
+-- even after the person's erasure, because it ends a notice that its recipient does not withdraw.
+CREATE TABLE number_owners (
+    phone   TEXT NOT NULL,
+    did     TEXT NOT NULL,
+    salt    TEXT NOT NULL,
+    expires BIGINT NOT NULL, -- Unix seconds
+    PRIMARY KEY (phone, did)
+);
+CREATE INDEX number_owners_by_expiry ON number_owners (expires);
+
 -- When each number last lost its owner (identity/person). An event from before that time concerns the former owner.
 CREATE TABLE released_numbers (
     phone       TEXT PRIMARY KEY,
