@@ -152,25 +152,8 @@ type Epoch struct {
 	// them.
 	QuorumRevocations *Hash `cbor:"9,keyasint,omitempty"`
 	// Continuations lists the last MaxContinuations points at which entries may have been lost, oldest first.
-	Continuations []Continuation `cbor:"10,keyasint,omitempty"`
+	Continuations Continuations `cbor:"10,keyasint,omitempty"`
 }
-
-// A Continuation is the start of a log that is at least [ContinuationGap] above that of the previous block. After a lost
-// quorum, the members continue in such a log and use the indexes of the lost entries again. A receipt of an earlier log for
-// an index of at least Size is therefore that of a lost entry.
-type Continuation struct {
-	_    struct{} `cbor:",toarray"`
-	Log  uint64
-	Size uint64 // the number of entries before the log's first block
-}
-
-const (
-	// ContinuationGap is how far at least the log after a lost quorum is above the newest known one. The members may have
-	// opened logs that no surviving copy shows, and must never sign in one of those again.
-	ContinuationGap = 4
-	// MaxContinuations bounds [Epoch.Continuations].
-	MaxContinuations = 64
-)
 
 // SuspendedMembers lists the suspended members of a member set. Every epoch repeats the list, so that a node cannot
 // hide a suspension from a client that renews its trust policy.

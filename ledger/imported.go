@@ -63,6 +63,8 @@ type ImportedCertificate struct {
 	LogIndex uint64 // log index on the main channel
 	NotAfter Millis
 	Since    Millis // block time of the import
+	Log      uint64 // the log of the receipt's checkpoint
+	Cosigned uint64 // the Unix time of that checkpoint's cosignatures
 }
 
 // A MainChunk is the newest status chunk of the main channel that this channel has seen.
@@ -73,6 +75,14 @@ type MainChunk struct {
 	Imported Chunk  `cbor:"4,keyasint"` // Good for each imported certificate, and NoStatus for other entries
 	Expires  Millis `cbor:"5,keyasint"` // when the last imported certificate expires
 	Log      uint64 `cbor:"6,keyasint"` // the log of the tree that proved the statuses
+	// Continuations are those of the epoch that proved the statuses.
+	Continuations Continuations `cbor:"7,keyasint,omitempty"`
+}
+
+// Lost reports whether the main channel has lost a certificate's entry, as far as the chunk shows. The status at its log
+// index then belongs to another entry.
+func (c *MainChunk) Lost(cert ImportedCertificate) bool {
+	return c.Continuations.Lost(cert.LogIndex, cert.Log, cert.Cosigned)
 }
 
 // live reports whether an entry of the chunk is an imported certificate that is not revoked.
@@ -90,8 +100,13 @@ func (c *MainChunk) Needed(now Millis) bool {
 	return false
 }
 
-// Differs reports whether next would change the status of an imported certificate.
-func (c *MainChunk) Differs(next *Chunk) bool {
+// Differs reports whether an unverified status proof would change the status of an imported certificate, or shows a loss
+// that the chunk does not know yet.
+func (c *MainChunk) Differs(proof *StatusExtra) bool {
+	if e, err := ParseEntry(proof.Epoch); err == nil && e.Epoch != nil && e.Epoch.Continuations.Last() != c.Continuations.Last() {
+		return true
+	}
+	next := (*Chunk)(proof.Chunk)
 	for i := range uint64(ChunkEntries) {
 		if c.live(i) && c.Statuses.Get(i) != next.Get(i) {
 			return true
@@ -100,21 +115,22 @@ func (c *MainChunk) Differs(next *Chunk) bool {
 	return false
 }
 
-// Update replaces the statuses. An imported certificate stays revoked even if the main channel lost its revocation.
-func (c *MainChunk) Update(next Chunk) {
+// Update replaces the statuses. An imported certificate stays revoked even if the main channel lost its revocation. If it
+// lost the certificate too, the revocation does not pass to the new entry at that index. number is the chunk's number.
+func (c *MainChunk) Update(number uint64, next Chunk, continuations Continuations) {
 	for i := range uint64(ChunkEntries) {
-		if c.Imported.Get(i) == Good && c.Statuses.Get(i) == Revoked {
+		if c.Imported.Get(i) == Good && c.Statuses.Get(i) == Revoked && !continuations.Lost(number*ChunkEntries+i, c.Log, uint64(c.AsOf/1000)) {
 			next.Set(i, Revoked)
 		}
 	}
-	c.Statuses = next
+	c.Statuses, c.Continuations = next, continuations
 }
 
 // Status returns the certificate's status at a time. It is NoStatus if the status has lapsed or was never relayed, or
-// if the certificate has expired.
+// if the certificate has expired or was lost.
 func (c ImportedCertificate) Status(get GetRecord, now Millis) (Status, error) {
 	var chunk MainChunk
-	if _, err := get.Into(RecordMainChunk, MainChunkKey(c.LogIndex), &chunk); err != nil {
+	if _, err := get.Into(RecordMainChunk, MainChunkKey(c.LogIndex), &chunk); err != nil || chunk.Lost(c) {
 		return NoStatus, err
 	}
 	status := chunk.Statuses.Get(c.LogIndex)

@@ -226,7 +226,7 @@ type ChannelRecord struct {
 	QuorumRevocations []byte `cbor:"16,keyasint,omitempty"`
 	// Wasted counts, by the id of a member's block key, the bytes of its epochs that list transactions without an entry.
 	Wasted        map[Hash]ByteCount `cbor:"17,keyasint,omitempty"`
-	Continuations []Continuation     `cbor:"18,keyasint,omitempty"` // as in the last [Epoch]
+	Continuations Continuations      `cbor:"18,keyasint,omitempty"` // as in the last [Epoch]
 }
 
 // QuorumRevocationsHash returns the SHA-256 of QuorumRevocations, or nil if that is empty.

@@ -30,7 +30,7 @@ type Epoch struct {
 	Suspended         *ledger.SuspendedMembers // the suspended members; nil if there are none
 	QuorumRevocations *ledger.Hash             // see [ledger.Epoch]
 
-	continuations []ledger.Continuation
+	continuations ledger.Continuations
 }
 
 // Fresh checks the age of the epoch, as [VerifiedStatus.Fresh] does for a status.

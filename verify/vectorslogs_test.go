@@ -225,14 +225,16 @@ func (s *suite) continuations() {
 		return w.with(map[uint64][]byte{end: entry.Epoch.Encode()})
 	}
 	for _, c := range []struct {
-		name, want    string
-		receipt, kept uint64
+		name, want          string
+		receipt, kept, time uint64
 	}{
-		{"a lost receipt", "receipt-mismatch", 3, index},
-		{"the receipt of the last kept entry", "good", 0, index + 1},
-		{"the receipt of the first new entry", "good", 4, index},
+		{"a lost receipt", "receipt-mismatch", 3, index, 0},
+		{"the receipt of the last kept entry", "good", 0, index + 1, 0},
+		{"the receipt of the first new entry", "good", 4, index, 0},
+		{"a lost receipt of the same log", "receipt-mismatch", 4, index, uint64(asOf) + 1},
+		{"a new receipt of the same log", "good", 4, index, uint64(asOf)},
 	} {
-		other := continued(ledger.Continuation{Log: 4, Size: c.kept})
+		other := continued(ledger.Continuation{Log: 4, Size: c.kept, Time: c.time})
 		for kind, status := range map[string][]byte{"status": other.statusOf(index, w.size(), 0).do(in(4)), "snapshot": other.snapshot(w.size(), in(4))} {
 			s.add(fmt.Sprintf("continuation: %s with a %s", c.name, kind), c.want, func(v *vector) {
 				v.Receipt, v.Status = w.receiptOf(index, w.size(), v.Cert).do(in(c.receipt)), status
@@ -257,7 +259,7 @@ func TestStatusOfRefusesALostReceipt(t *testing.T) {
 			t.Errorf("%s: %v", v.Name, err)
 		}
 	}
-	if found != 3 {
+	if found != 5 {
 		t.Errorf("found %d vectors", found)
 	}
 }

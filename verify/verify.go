@@ -53,7 +53,7 @@ type VerifiedStatus struct {
 	By             ledger.Authority
 
 	bulkRevocations []ledger.BulkRevocationEffect // all bulk revocations that Cause enacted
-	continuations   []ledger.Continuation
+	continuations   ledger.Continuations
 	log             uint64 // of a status proof's checkpoint
 
 	MemberSet ledger.Hash // hash of the member-set document that was active at the epoch
@@ -170,7 +170,7 @@ func StatusOf(p tlog.NoteVerifier, status, receipt []byte) (*VerifiedStatus, err
 	if err != nil {
 		return nil, err
 	}
-	checkpoint, _, err := tlog.ParseNote(proof.Note)
+	checkpoint, signatures, err := tlog.ParseNote(proof.Note)
 	if err != nil {
 		return nil, err
 	}
@@ -181,15 +181,14 @@ func StatusOf(p tlog.NoteVerifier, status, receipt []byte) (*VerifiedStatus, err
 	if checkpoint.Log() >= s.log+ledger.ContinuationGap {
 		return nil, reason.New(reason.Stale, "the status proof is from log %d, whose entries log %d may have lost", s.log, checkpoint.Log())
 	}
-	return s, s.checkNotLost(checkpoint.Log())
+	return s, s.checkNotLost(checkpoint.Log(), tlog.EarliestTime(signatures))
 }
 
-// checkNotLost checks that a receipt whose checkpoint is in the given log is for the entry that s describes.
-func (s *VerifiedStatus) checkNotLost(log uint64) error {
-	for _, c := range s.continuations {
-		if log < c.Log && s.LogIndex >= c.Size {
-			return reason.New(reason.ReceiptMismatch, "the receipt's entry %d was lost, because log %d kept only %d entries", s.LogIndex, c.Log, c.Size)
-		}
+// checkNotLost checks that a receipt is for the entry that s describes. Its checkpoint is in the given log, and was cosigned
+// at the given Unix time.
+func (s *VerifiedStatus) checkNotLost(log, cosigned uint64) error {
+	if s.continuations.Lost(s.LogIndex, log, cosigned) {
+		return reason.New(reason.ReceiptMismatch, "the receipt's entry %d was lost when the log continued from an older copy", s.LogIndex)
 	}
 	return nil
 }
@@ -367,7 +366,7 @@ func Verdict(pub *Published, status *VerifiedStatus, der []byte, now time.Time, 
 	if status.LogIndex != pub.LogIndex {
 		return reason.New(reason.ReceiptMismatch, "the receipt is for entry %d, but the status is for entry %d", pub.LogIndex, status.LogIndex)
 	}
-	if err := cmp.Or(status.checkNotLost(pub.Log), status.CheckBulkRevocations(&pub.Effects)); err != nil {
+	if err := cmp.Or(status.checkNotLost(pub.Log, uint64(pub.CheckedAt.Unix())), status.CheckBulkRevocations(&pub.Effects)); err != nil {
 		return err
 	}
 	switch status.Status {

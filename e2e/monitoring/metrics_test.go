@@ -160,8 +160,10 @@ func TestServiceKey(t *testing.T) {
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
 	w.wantGauge(node, quota, "cas_in_use main/op-one", 1.0/ledger.MaxCAs)
 	w.wantGauge(node, quota, "cas_total main/op-one", 1.0/ledger.MaxCARecords)
-	if series := gauges(node, quota); !slices.Contains(slices.Collect(maps.Keys(series)), "organisation_bytes main/op-one") {
-		t.Errorf("the byte allowance is not among %v", series)
+	for _, allowance := range []string{"organisation_bytes main/op-one", "leader_bytes main"} {
+		if series := gauges(node, quota); !slices.Contains(slices.Collect(maps.Keys(series)), allowance) {
+			t.Errorf("%s is not among %v", allowance, series)
+		}
 	}
 	after(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: ledger.CallRight{Contract: "apps"}, Remove: true},
 		"and the right to call apps")

@@ -7,14 +7,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 var everyone = []string{"ca-a", "ca-b", "ca-c", "ca-d"}
@@ -272,5 +276,39 @@ func TestWipedMemberIgnoresAbandonedEntries(t *testing.T) {
 	})
 	if got.Origin != want.Origin {
 		t.Errorf("ca-d has taken %d entries of %s", got.Size, got.Origin)
+	}
+}
+
+// TestOnlyMemberRefusesItsLostReceipts gives the index of a lost certificate to another, in the same log.
+func TestOnlyMemberRefusesItsLostReceipts(t *testing.T) {
+	c, clock := ledgertest.Bootstrap(1, 1), new(ledgertest.Clock)
+	at, trust := wiped(t, c), c.Set.Policy(0)
+	cfg := nodetest.Config(c, vfs.Default, clock)
+	cfg.Dir = at.Data
+	testkit.Check(t, node.Init(cfg))
+	// publish runs the node for one publication. It returns the receipt, and the status at the same index.
+	publish := func(device int) (receipt, status []byte) {
+		clock.Advance(time.Minute)
+		n := testkit.Must(node.Open(t.Context(), cfg))
+		defer func() { testkit.Check(t, n.Close()) }()
+		tx, _ := publication(c, clock.Now(), device, 1)
+		index := testkit.Must(n.Submit(t.Context(), tx)).Verdicts[0].LogIndex
+		return testkit.Must(n.Receipt(t.Context(), index)), testkit.Must(n.Status(t.Context(), index)).Proof
+	}
+	publish(1)
+	backup := backupOf(t, c, at.Data, nil)
+	lost, _ := publish(2)
+	testkit.Check(t, os.RemoveAll(at.Data))
+	testkit.Check(t, apply(t, at, approve(t, c, at, []string{"ca-a"}, backup), backup))
+	receipt, status := publish(3)
+	testkit.Must(verify.StatusOf(trust, status, receipt))
+	_, err := verify.StatusOf(trust, status, lost)
+	wantCode(t, err, reason.ReceiptMismatch)
+
+	_, status = publish(4) // A restart is not a loss.
+	_, extra, err := ledger.ParseStatusProof(status)
+	testkit.Check(t, err)
+	if got := testkit.Must(ledger.ParseEntry(extra.Epoch)).Epoch.Continuations; len(got) != 1 {
+		t.Errorf("the epoch lists the continuations %v", got)
 	}
 }

@@ -83,7 +83,7 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	if err != nil {
 		return err
 	}
-	used := map[ledger.OrgID]uint64{} // by each organisation's fullest account
+	used := map[ledger.OrgID]uint64{} // by each organisation's fullest key or account
 	err = eachRecord(ctx, reader, ledger.RecordUsage, func(key []byte, u *ledger.Usage) error {
 		if account, ok := bytes.CutPrefix(key, []byte(state.AllowancePrefix)); ok && orgs[ledger.OrgID(account)] != nil {
 			id := ledger.OrgID(account)
@@ -97,6 +97,15 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	for id, org := range orgs {
 		r.quotas = append(r.quotas, daemon.Quota{Kind: "organisation_bytes", Name: name(org), Used: used[id], Limit: state.Allowance(org.QuotaDay)})
 	}
+	var record ledger.ChannelRecord
+	if _, err := get.Into(ledger.RecordChannel, nil, &record); err != nil {
+		return err
+	}
+	leader := daemon.Quota{Kind: "leader_bytes", Name: channel, Limit: state.ProposerAllowance}
+	for _, wasted := range record.Wasted {
+		leader.Used = max(leader.Used, wasted.At(ledger.MillisOf(now), leader.Limit))
+	}
+	r.quotas = append(r.quotas, leader)
 	chunks, err := relay.Needed(ctx, reader, now)
 	if err != nil {
 		return err

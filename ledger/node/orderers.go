@@ -269,7 +269,11 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 		start = n.cfg.orders(start)
 	}
 	if n.exchange == nil {
-		return &ordering{log: log, engine: order.NewLocal(order.LocalConfig{FS: n.cfg.FS, Dir: dir, Log: n.cfg.Log, Rotate: n.cfg.Segment, Pool: pool, Failed: failed})}, start, nil
+		cfg := order.LocalConfig{FS: n.cfg.FS, Dir: dir, Log: n.cfg.Log, Rotate: n.cfg.Segment, Pool: pool, Failed: failed}
+		if n.continued.Size > 0 {
+			cfg.LostAbove = &n.continued.Start.Height
+		}
+		return &ordering{log: log, engine: order.NewLocal(cfg)}, start, nil
 	}
 	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 		return nil, nil, err

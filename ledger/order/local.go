@@ -27,6 +27,9 @@ type LocalConfig struct {
 	Pool   PoolConfig
 	Log    *slog.Logger
 	Rotate int64 // size in bytes at which a new segment starts; default 16 MiB
+	// LostAbove, if set, is a height above which the member has lost blocks. If the log still ends there, the engine
+	// continues in [ledger.ContinuationView], so that the ledger records the loss.
+	LostAbove *uint64
 	// Failed, if set, is called once when the engine stops because of an error. Pooled transactions are then lost.
 	Failed func(error)
 }
@@ -124,6 +127,9 @@ func (l *Local) recover(ctx context.Context) error {
 	}
 	// The new view exceeds every earlier one, so a header that was signed but lost never conflicts with a new one.
 	view := last.View
+	if lost := l.cfg.LostAbove; lost != nil && *lost == last.Height {
+		view = ledger.ContinuationView(view) - 1
+	}
 	for _, name := range names {
 		var v, n uint64
 		if _, err := fmt.Sscanf(name, segmentForm, &v, &n); err != nil {

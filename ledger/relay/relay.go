@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -44,11 +45,14 @@ func Round(ctx context.Context, main ledger.Reader, channel Channel, key ledger.
 	}
 	var bodies [][]byte
 	for number, chunk := range chunks {
-		body, statuses, err := status(ctx, main, number)
+		body, proof, err := status(ctx, main, number)
+		if errors.Is(err, ledger.ErrNotFound) {
+			continue // The main channel has lost the whole chunk, whose statuses now lapse.
+		}
 		if err != nil {
 			return err
 		}
-		changed := chunk.Differs(statuses)
+		changed := chunk.Differs(proof)
 		if changed || ledger.MillisOf(now) > chunk.AsOf+refreshAge {
 			bodies = append(bodies, body)
 		}
@@ -147,8 +151,8 @@ func find(ctx context.Context, main ledger.Reader, der []byte) (uint64, error) {
 	return 0, reason.New(reason.NotFound, "the main channel has no identity certificate %x with a proven key", ledger.Sum(der))
 }
 
-// status returns the operation that relays a chunk, and the statuses in it.
-func status(ctx context.Context, main ledger.Reader, chunk uint64) ([]byte, *ledger.Chunk, error) {
+// status returns the operation that relays a chunk, and the extra data of its proof.
+func status(ctx context.Context, main ledger.Reader, chunk uint64) ([]byte, *ledger.StatusExtra, error) {
 	answer, err := main.Status(ctx, chunk*ledger.ChunkEntries)
 	if err != nil {
 		return nil, nil, err
@@ -159,7 +163,7 @@ func status(ctx context.Context, main ledger.Reader, chunk uint64) ([]byte, *led
 	}
 	extra.Cause = nil
 	proof.Extra = ledger.Encode(extra)
-	return ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Status: proof.Format()}), (*ledger.Chunk)(extra.Chunk), nil
+	return ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Status: proof.Format()}), extra, nil
 }
 
 // followMembers brings the channel up to the main channel's current member set. Genesis has only the hash of

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,10 +27,13 @@ type world struct {
 	nonce uint64
 }
 
-func newWorld(t testing.TB) *world {
+func newWorld(t testing.TB) *world { return newWorldOf(t, 4) }
+
+// newWorldOf returns a world whose main channel has the given number of members.
+func newWorldOf(t testing.TB, members int) *world {
 	quotas := ledgertest.Quotas{Day: 100, Total: 100}
 	main, private := ledgertest.WithoutGenesis(1), ledgertest.WithoutGenesis(2)
-	testkit.Must(0, main.Use(main.GenesisConfig(4, quotas)))
+	testkit.Must(0, main.Use(main.GenesisConfig(members, quotas)))
 	f, governors := private.GenesisConfig(1, quotas)
 	f.Channel, f.Main, f.MainSet, f.Private = "b2b", main.Channel, new(ledger.Sum(ledger.Encode(main.Set))), true
 	testkit.Must(0, private.Use(f, governors))
@@ -179,6 +183,51 @@ func TestRelaysFollowAContinuationWithASmallerTree(t *testing.T) {
 	w.expect(reason.Accepted, w.status(kept), other...)
 	w.wantGood(d, true)
 	w.expect(reason.MainProofOld, lost, other...)
+}
+
+// TestLostCertificatesGetNoStatus loses some publications, whose log indexes then go to other devices.
+func TestLostCertificatesGetNoStatus(t *testing.T) {
+	for _, members := range []int{1, 4} {
+		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
+			w := newWorldOf(t, members)
+			survivor := w.imported("ACME-1")
+			kept := w.main.Fork()
+			var lost []device
+			for i := range 5 {
+				lost = append(lost, w.imported(fmt.Sprint("ACME-L", i)))
+			}
+			lateImport := w.importOf(lost[1], "other-cells")
+			for _, d := range lost[3:] {
+				w.change(d, ledger.Revoke, ledger.KeyCompromise, nil)
+			}
+			w.round()
+
+			var bodies [][]byte
+			var fresh []device
+			for i := range 16 {
+				serial := fmt.Sprint("ACME-N", i)
+				fresh = append(fresh, device{der: kept.C.Device(serial, "acme-cells.example", 0), key: ledger.Sum(kept.C.SPKI("device/" + serial))})
+				bodies = append(bodies, ledgertest.Publish(fresh[i].der))
+			}
+			w.main, w.now = kept, w.now.Add(time.Minute)
+			result := kept.Continue(w.now, kept.C.Tx(w.now, ledgertest.TxOptions{}, bodies, "acme-cells/line"))[0]
+			w.pass(0)
+			w.round()
+			w.wantGood(survivor, true)
+			w.expect(reason.MainProof, lateImport, other...)
+			for _, d := range lost[1:] { // The first one's index may have gone to the transaction's own entry.
+				w.wantGood(d, false)
+				heir := fresh[slices.IndexFunc(result.Verdicts, func(v ledger.Verdict) bool { return v.LogIndex == d.logIndex })]
+				heir.logIndex = d.logIndex
+				w.expect(reason.Accepted, w.importOf(heir, "acme-cells"), acme...)
+				w.wantGood(heir, true)
+				w.expect(reason.Accepted, w.removal(d, "acme-cells"), acme...)
+				w.change(heir, ledger.Suspend, ledger.CertificateHold, nil)
+				w.round()
+				w.wantGood(heir, false)
+			}
+		})
+	}
 }
 
 func TestDeviceLapsesUnlessRefreshed(t *testing.T) {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -8,8 +9,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// This file limits what each account adds to the log. Quotas limit only certificates, and so their revocations. The
+// This file limits what each key adds to the log. Quotas limit only certificates, and so their revocations. The
 // allowance limits everything else: refused operations, calls, lifecycle steps, registrations and signatures.
+//
+// Each key has an allowance, and all keys of an account together have twice as much. One stolen key or device thus leaves
+// a whole allowance to the others. The account's record counts half of each charge, so that every record has the same limit.
 //
 // A transaction beyond its allowance gets no log entry, and its block stays valid. The check reads the counts from before
 // the block, so the leader knows the result when it assembles the block. An account can thus overdraw by one block, which
@@ -17,57 +21,69 @@ import (
 
 // These constants are in bytes.
 const (
-	baseAllowance  = 1 << 30 // for each account and day
+	baseAllowance  = 1 << 30 // for each key and day
 	quotaAllowance = 1 << 10 // a day, for each certificate of the organisation's daily quota
-	// keyReserve is what each line key or service key may add in a day once its account is used up. A stolen key thus
-	// cannot lock out the others. All reserves of an organisation together are one more baseAllowance.
+	// keyReserve is what each line key or service key may add in a day once its account is used up. Even several stolen
+	// keys thus cannot lock out the others. All reserves of an organisation together are one more baseAllowance.
 	keyReserve     = baseAllowance / ledger.MaxOrganisationKeys
 	epochBytes     = 256     // charged for a transaction's share of its block's epoch
 	operationBytes = 96      // charged for the index records of each operation, even a refused one
 	freeEnvelope   = 8 << 10 // not charged for each published certificate; it covers an ML-DSA signature and a block
 )
 
+// ProposerAllowance is the daily limit of each count in [ledger.ChannelRecord.Wasted], in bytes.
+const ProposerAllowance = baseAllowance
+
 // maxPadding is how many refused operations may accompany each essential one beyond the allowance.
 const maxPadding = 100
 
-// AllowancePrefix begins the key of each usage record that counts an account's bytes. The organisation's id follows.
+// AllowancePrefix begins the key of each usage record that counts the bytes of a key or an account. The organisation's id follows.
 const AllowancePrefix = "bytes of "
 
-// Allowance returns how many bytes each account of an organisation may add to the log in a day. quota is the
+// Allowance returns how many bytes each key of an organisation may add to the log in a day. quota is the
 // organisation's daily quota of certificates.
 func Allowance(quota uint64) uint64 { return baseAllowance + quotaAllowance*min(quota, 1<<30) }
 
-// A bill collects what one transaction costs, and names the usage record that pays for it.
+// A bill collects what one transaction costs, and names the usage records that pay for it.
 type bill struct {
-	account Account
-	key     []byte // of the usage record; nil if no transaction is open
-	limit   uint64 // the record's allowance
-	used    uint64 // before the block
-	bytes   int    // may be negative
+	account     Account
+	own, shared []byte // the keys of the signer's and the account's usage records; nil for one that does not pay
+	limit       uint64 // the records' allowance
+	used        uint64 // by the fuller record, before the block
+	bytes       int    // may be negative
 }
 
 // billFor returns an empty bill for a transaction at a block time.
 func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	who, err := s.Sender(&ledger.Parsed{Envelope: env}, now, nil) // The log lacks refused bodies, so no body may count.
-	if err != nil {
-		return bill{}, err
+	used := func(key []byte, limit uint64) uint64 {
+		u, readErr := s.storedUsage(key)
+		err = cmp.Or(err, readErr)
+		return u.Bytes.At(now, limit)
 	}
-	open := func(key []byte, limit uint64) (bill, error) {
-		u, err := s.storedUsage(key)
-		return bill{account: who, key: key, limit: limit, used: u.Bytes.At(now, limit)}, err
+	signer := env.Tx.Signers[0]
+	if who.Keys == DeviceKeys {
+		k, readErr := s.KeyRecord(signer)
+		if err = cmp.Or(err, readErr); k != nil {
+			signer = k.Device // A new key must not give a device a new allowance.
+		}
 	}
-	var quota uint64
+	b := bill{account: who, limit: Allowance(0)}
 	if o := s.registry.orgs[who.Org]; o != nil {
-		quota = o.QuotaDay
+		b.limit = Allowance(o.QuotaDay)
 	}
-	shared, err := open(slices.Concat([]byte(AllowancePrefix), who.Org[:], who.Vendor[:], []byte(who.Keys)), Allowance(quota))
-	if err != nil || shared.used < shared.limit || who.Keys != LineKeys {
-		return shared, err
+	account := slices.Concat([]byte(AllowancePrefix), who.Org[:], who.Vendor[:], []byte(who.Keys))
+	b.own = slices.Concat(account, signer[:])
+	if b.used = used(b.own, b.limit); b.used >= b.limit {
+		return b, err // The essential operations that this key may still add must not cost the others anything.
 	}
-	if own, err := open(env.Tx.Signers[0][:], keyReserve); err != nil || own.used < own.limit {
-		return own, err
+	b.shared, b.used = account, max(b.used, used(account, b.limit))
+	if b.used >= b.limit && who.Keys == LineKeys {
+		if reserve := used(signer[:], keyReserve); reserve < keyReserve {
+			b = bill{account: who, own: signer[:], limit: keyReserve, used: reserve}
+		}
 	}
-	return shared, nil
+	return b, err
 }
 
 // openBill settles the previous transaction's bill, and starts that of the next before any of its operations is applied.
@@ -97,16 +113,22 @@ func (b *bill) waive(args any, entry []byte) {
 // settleBill charges the open transaction, if there is one, after all its entries have been appended.
 func (f *applier) settleBill() error {
 	b := f.bill
-	if f.bill = (bill{}); b.key == nil || b.bytes <= 0 {
+	if f.bill = (bill{}); b.own == nil || b.bytes <= 0 {
 		return nil
 	}
-	u, err := f.st.usage(b.key, f.head.Time.Day())
-	u.Bytes = u.Bytes.Add(uint64(b.bytes), f.head.Time, b.limit)
-	f.st.setUsage(b.key, u)
-	return err
+	charge := func(key []byte, bytes int) error {
+		u, err := f.st.usage(key, f.head.Time.Day())
+		u.Bytes = u.Bytes.Add(uint64(bytes), f.head.Time, b.limit)
+		f.st.setUsage(key, u)
+		return err
+	}
+	if err := charge(b.own, b.bytes); err != nil || b.shared == nil {
+		return err
+	}
+	return charge(b.shared, b.bytes/2)
 }
 
-// CheckAllowance refuses an authenticated transaction whose account has used up its allowance, unless the transaction
+// CheckAllowance refuses an authenticated transaction whose signer or account has used up its allowance, unless the transaction
 // consists of essential operations that take effect. A node calls it for its clients. Blocks have more room, so that a
 // revocation that a node has accepted together with other operations is not refused later. An error means that the store
 // failed.
@@ -121,8 +143,12 @@ func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock boo
 	if err != nil || b.used < b.limit {
 		return nil, err
 	}
-	refusal := reason.New(reason.RateLimited, "the %s of organisation %s have used up their %d MiB of the log per day; until that recovers, they can revoke, but do little else",
-		b.account.Keys, b.account.Org, b.limit>>20)
+	who, mebibytes := "the signer, which is one of the", b.limit>>20
+	if b.shared != nil {
+		who, mebibytes = "the", 2*mebibytes
+	}
+	refusal := reason.New(reason.RateLimited, "the %d MiB of the log per day are used up for %s %s of organisation %s; until that recovers, little but revocations is accepted",
+		mebibytes, who, b.account.Keys, b.account.Org)
 	isEssential := func(body []byte) bool { return s.essential(tx, body) }
 	if costly(tx) || !slices.ContainsFunc(tx.Bodies, isEssential) {
 		return refusal, nil
@@ -207,13 +233,13 @@ func (f *applier) chargeProposer(epoch []byte) {
 			wasted[key] = count
 		}
 	}
-	wasted[f.head.Proposer] = wasted[f.head.Proposer].Add(uint64(len(epoch)), f.head.Time, baseAllowance)
+	wasted[f.head.Proposer] = wasted[f.head.Proposer].Add(uint64(len(epoch)), f.head.Time, ProposerAllowance)
 	f.st.channel.Wasted = wasted
 }
 
 // checkProposer refuses the header of a proposer that has used up its allowance.
 func (s *State) checkProposer(h *ledger.Header) error {
-	if s.channel.Wasted[h.Proposer].At(h.Time, baseAllowance) >= baseAllowance {
+	if s.channel.Wasted[h.Proposer].At(h.Time, ProposerAllowance) >= ProposerAllowance {
 		return fmt.Errorf("%w: its proposer has ordered too many transactions without a log entry", ErrInvalidBlock)
 	}
 	return nil
@@ -224,7 +250,7 @@ func (s *State) checkProposer(h *ledger.Header) error {
 // execution, so it returns none until the proposer has used half of its allowance. An honest leader thus never uses up its
 // allowance, whatever clients send. An error means that the store failed.
 func WouldWaste(s *State, proposer ledger.Hash, txs []*ledger.Parsed, now ledger.Millis, facts Facts) ([]Refused, error) {
-	if s.channel.Wasted[proposer].At(now, baseAllowance) < baseAllowance/2 {
+	if s.channel.Wasted[proposer].At(now, ProposerAllowance) < ProposerAllowance/2 {
 		return nil, nil
 	}
 	val, err := s.dryValidator(now, facts)

@@ -3,7 +3,6 @@ package state_test
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// accountBytes returns the usage records of accounts that the last block wrote, by store key.
+// accountBytes returns the usage records of keys and accounts that the last block wrote, by store key.
 func (x *chain) accountBytes() map[string]ledger.Usage {
 	x.t.Helper()
 	records := map[string]ledger.Usage{}
@@ -109,35 +108,69 @@ func TestAllowanceLetsRevocationsThrough(t *testing.T) {
 			if got := x.ordered(x.tx(bodies, acmeAdmins...))[0]; got != test.want {
 				t.Errorf("having a log entry is %t", got)
 			}
+			if charged := len(x.accountBytes()); test.excess > 0 && charged > 1 {
+				t.Errorf("%d records were charged, but a key beyond its allowance must not cost its account anything", charged)
+			}
 		})
 	}
 }
 
-func TestStolenLineKeyUsesUpOnlyItsOwnReserve(t *testing.T) {
+// junk returns a transaction of a line key with a thousand operations that are refused.
+func (x *chain) junk(key string) []byte {
+	return x.tx(slices.Repeat([][]byte{x.change("ACME-9", onKey(ledger.Suspend, ledger.CertificateHold))}, 1000), key)
+}
+
+// lineAccount returns the store keys of the two records that the last block charged, and the count of each.
+func (x *chain) lineAccount() (shared, own string, sharedUsed, ownUsed uint64) {
+	records := x.accountBytes()
+	keys := slices.Sorted(maps.Keys(records))
+	if len(keys) != 2 {
+		x.t.Fatalf("the block charged %d records", len(keys))
+	}
+	return keys[0], keys[1], records[keys[0]].Bytes.Used, records[keys[1]].Bytes.Used
+}
+
+func (x *chain) setCount(key string, used uint64) {
+	x.store.Put(map[string][]byte{key: ledger.Encode(ledger.Usage{Bytes: ledger.ByteCount{Used: used, Second: uint64(x.now.Unix())}})})
+	x.reload()
+}
+
+func TestStolenLineKeyLeavesAnAllowanceToTheOthers(t *testing.T) {
 	x := start(t, 1, plenty, nil)
 	if x.publish(x.c.Device("ACME-0", dns, 0)); len(x.accountBytes()) > 0 {
 		t.Fatal("an accepted certificate was charged")
 	}
-	junk := func() []byte {
-		return x.tx(slices.Repeat([][]byte{x.change("ACME-9", onKey(ledger.Suspend, ledger.CertificateHold))}, 1000), "acme-cells/line")
+	x.block(x.junk("acme-cells/line"))
+	shared, own, sharedUsed, ownUsed := x.lineAccount()
+	if sharedUsed != ownUsed/2 {
+		t.Fatalf("the account was charged %d, and the key %d", sharedUsed, ownUsed)
 	}
-	x.block(junk())
-	x.setUsed()(state.Allowance(plenty.Day) + 1<<20)
+	used := state.Allowance(plenty.Day) + 1<<20
+	x.setCount(own, used)
+	x.setCount(shared, used/2)
+	for range 10 { // That is more than a key's reserve.
+		if got := x.ordered(x.junk("acme-cells/line"), x.junk("acme-cells/line-2")); got[0] || !got[1] {
+			t.Fatalf("having a log entry is %v for the stolen and the other key", got)
+		}
+	}
+	if x.now = x.now.Add(2 * time.Minute); !x.ordered(x.junk("acme-cells/line"))[0] {
+		t.Error("the allowance has not recovered")
+	}
+}
+
+func TestLineKeyKeepsItsReserveWhenTheAccountIsUsedUp(t *testing.T) {
+	x := start(t, 1, plenty, nil)
+	x.block(x.junk("acme-cells/line"))
+	shared, _, _, _ := x.lineAccount()
+	x.setCount(shared, state.Allowance(plenty.Day)+1<<20)
 	blocks := 0
-	for ; x.ordered(junk(), junk())[0]; blocks++ {
+	for ; x.ordered(x.junk("acme-cells/line"), x.junk("acme-cells/line"))[0]; blocks++ {
 		if blocks > 5 {
 			t.Fatal("the key has added more than its reserve")
 		}
 	}
-	var batch [][]byte
-	for i := range 20 {
-		batch = append(batch, ledgertest.Publish(x.c.Device(fmt.Sprint("ACME-B", i), dns, 0)))
-	}
-	if got := x.ordered(x.tx(batch, "acme-cells/line"), x.tx(batch, "acme-cells/line-2")); blocks == 0 || got[0] || !got[1] {
-		t.Errorf("after %d blocks, having a log entry is %v for the stolen and the other key", blocks, got)
-	}
-	if x.now = x.now.Add(time.Minute); !x.ordered(junk())[0] {
-		t.Error("the allowance has not recovered")
+	if blocks == 0 || !x.ordered(x.junk("acme-cells/line-2"))[0] {
+		t.Errorf("the first key had a reserve for %d blocks, and the second may have none", blocks)
 	}
 }
 

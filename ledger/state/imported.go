@@ -142,44 +142,51 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 		tlog.VerifyInclusion(extra.Path, extra.Number, ledger.Chunks(proof.Index), tlog.LeafHash(extra.Chunk), entry.Epoch.StatusRoot) != nil {
 		return invalid
 	}
-	// The log and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and a log that
-	// continues after a lost quorum can have a smaller tree than the log before it.
+	// The last continuation and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and the
+	// tree after a loss can be smaller than the one before it.
 	var chunk ledger.MainChunk
 	if !x.get(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk) && extra.Number != 0 {
 		return reason.New(reason.MainProofOld, "no imported device needs this chunk")
 	}
 	asOf := min(ledger.Millis(min(v.Time, uint64(x.now))*1000), x.now)
-	if cmp.Or(cmp.Compare(v.Log(), chunk.Log), cmp.Compare(v.Size, chunk.Size), cmp.Compare(asOf, chunk.AsOf)) <= 0 {
+	continuations := entry.Epoch.Continuations
+	if cmp.Or(cmp.Compare(v.Log(), chunk.Log), cmp.Compare(continuations.Last().Time, chunk.Continuations.Last().Time),
+		cmp.Compare(v.Size, chunk.Size), cmp.Compare(asOf, chunk.AsOf)) <= 0 {
 		return reason.New(reason.MainProofOld, "")
 	}
-	chunk.Update(ledger.Chunk(extra.Chunk))
+	chunk.Update(extra.Number, ledger.Chunk(extra.Chunk), continuations)
 	chunk.Log, chunk.Size, chunk.AsOf = v.Log(), v.Size, max(asOf, chunk.AsOf)
 	x.put(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk)
 	x.writes = append(x.writes, func() { x.st.channel.MainSet = &entry.Epoch.MemberSet })
 	return nil
 }
 
-// publication verifies the receipt of an import, and returns the log index and the device. The key must be proven,
-// because anybody can publish another's key without proof.
-func (x *crossing) publication(a *ledger.Import) (index uint64, device *ledger.Hash) {
+// publication verifies the receipt of an import, notes its position in c, and returns the device. It returns nil for an
+// invalid receipt. The key must be proven, because anybody can publish another's key without proof.
+func (x *crossing) publication(a *ledger.Import, c *ledger.ImportedCertificate) (device *ledger.Hash) {
 	proof, err := tlog.ParseProof(a.Receipt)
 	if err != nil {
-		return 0, nil
+		return nil
 	}
 	extra, err := ledger.ParseReceiptExtra(proof.Extra)
 	if err != nil {
-		return 0, nil
+		return nil
 	}
 	raw := slices.Concat(extra.Before, a.Certificate, extra.After)
 	entry, err := ledger.ParseEntry(raw)
-	if err != nil || entry.Op == nil || entry.Op.Effects.Unproven || x.proved(*x.st.channel.MainSet, proof, raw) == nil {
-		return 0, nil
+	if err != nil || entry.Op == nil || entry.Op.Effects.Unproven {
+		return nil
 	}
 	_, args, _ := ledger.ParseBody(entry.Op.Body)
 	if p := ledger.PublicationOf(args); p == nil || p.Profile == ledger.OperatorProfile || !bytes.Equal(p.Certificate, a.Certificate) {
-		return 0, nil
+		return nil
 	}
-	return proof.Index, entry.Op.Effects.Device
+	v := x.proved(*x.st.channel.MainSet, proof, raw)
+	if v == nil {
+		return nil
+	}
+	c.LogIndex, c.Log, c.Cosigned = proof.Index, v.Log(), v.Time
+	return entry.Op.Effects.Device
 }
 
 // importDevice adds or removes one organisation's import of a certificate. The imports of others stay.
@@ -198,29 +205,43 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 	case a.Receipt == nil:
 		c = d.Certificates[own]
 		d.Certificates = slices.Delete(d.Certificates, own, own+1)
-	case own >= 0:
+	case own >= 0 && !x.chunkOf(d.Certificates[own]).Lost(d.Certificates[own]):
 		return nil // Repeating an import is harmless.
 	default:
+		if own >= 0 { // The certificate was published again after the main channel had lost it.
+			d.Certificates = slices.Delete(d.Certificates, own, own+1)
+		}
 		local, err := x.st.KeyRecord(key)
 		if x.failure = cmp.Or(x.failure, err); !known && (local != nil || x.st.registry.provenKey(key) != nil) {
 			return reason.New(reason.NotAuthorised, "the key is published or registered in this channel")
 		}
-		var device *ledger.Hash
-		if c.LogIndex, device = x.publication(a); device == nil {
+		device := x.publication(a, &c)
+		if device == nil {
 			return reason.New(reason.MainProof, "")
 		}
 		d.Device, d.Certificates = *device, append(d.Certificates, c)
 	}
-	var chunk ledger.MainChunk
-	x.get(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), &chunk)
-	chunk.Imported.Set(c.LogIndex, ledger.NoStatus)
-	if slices.ContainsFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.LogIndex == c.LogIndex }) {
-		chunk.Imported.Set(c.LogIndex, ledger.Good)
+	chunk := x.chunkOf(c)
+	switch {
+	case !chunk.Lost(c):
+		chunk.Imported.Set(c.LogIndex, ledger.NoStatus)
+		if slices.ContainsFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.LogIndex == c.LogIndex }) {
+			chunk.Imported.Set(c.LogIndex, ledger.Good)
+		}
+		chunk.Expires = max(chunk.Expires, c.NotAfter)
+		x.put(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), chunk)
+	case a.Receipt != nil: // Removing a lost certificate is allowed, but its index now belongs to another entry.
+		return reason.New(reason.MainProof, "the main channel has lost the receipt's entry")
 	}
-	chunk.Expires = max(chunk.Expires, c.NotAfter)
-	x.put(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), &chunk)
 	x.put(ledger.RecordImported, key[:], &d)
 	return nil
+}
+
+// chunkOf returns the status chunk that covers a certificate. It is empty if none has been relayed.
+func (x *crossing) chunkOf(c ledger.ImportedCertificate) *ledger.MainChunk {
+	chunk := new(ledger.MainChunk)
+	x.get(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), chunk)
+	return chunk
 }
 
 // imported describes the imported device with a key, or returns nil. If der is not nil, only the certificate with that

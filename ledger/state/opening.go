@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -52,10 +51,22 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
 	f.st.put(ledger.RecordOpening, Uint64Key(o.Decoded.Log), ledger.OpeningRecord{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
 	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
-		all := append(slices.Clip(c.Continuations), ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()})
-		c.Continuations = all[max(0, len(all)-ledger.MaxContinuations):]
+		c.Continuations = c.Continuations.With(ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()})
 	}
 	f.append(raw)
+}
+
+// continueAlone lists the block as a continuation, if its view shows that the channel's only member has lost data.
+func (f *applier) continueAlone() error {
+	c := &f.st.channel
+	if f.head.View < ledger.ContinuationView(c.View) {
+		return nil
+	}
+	set, err := f.st.Members()
+	if err == nil && len(set.Members) == 1 {
+		c.Continuations = c.Continuations.With(ledger.Continuation{Log: c.Log, Size: f.first, Time: uint64(f.head.Time / 1000)})
+	}
+	return err
 }
 
 // openingIn returns the opening that a block's entries begin with, or nil.

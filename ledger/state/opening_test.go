@@ -115,7 +115,7 @@ func TestFirstBlockOfALog(t *testing.T) {
 func TestEpochsListContinuations(t *testing.T) {
 	e := newEndedLog(t)
 	e.apply(e.block(e.c.Opening(e.head.Channel(), 3), 1))
-	want := []ledger.Continuation{{Log: 7, Size: e.head.Size()}}
+	want := ledger.Continuations{{Log: 7, Size: e.head.Size()}}
 	e.apply(e.block(e.c.Opening(e.head.Channel(), 7), 1))
 	parent := e.head
 	x, err := state.Execute(parent, e.block(nil, 1), state.Direct{})
@@ -131,6 +131,14 @@ func TestEpochsListContinuations(t *testing.T) {
 	*last = entry.Epoch.Encode()
 	if _, err := state.Fold(parent, x.Entries); !errors.Is(err, state.ErrBadEntries) {
 		t.Errorf("an epoch that hides the continuation: %v", err)
+	}
+}
+
+// TestLeaderCannotDeclareALoss checks that a view marks a continuation only in a channel with one member.
+func TestLeaderCannotDeclareALoss(t *testing.T) {
+	e := newEndedLog(t)
+	if e.apply(e.block(nil, ledger.ContinuationView(1))); len(e.head.Channel().Continuations) > 0 {
+		t.Errorf("the state lists %v", e.head.Channel().Continuations)
 	}
 }
 

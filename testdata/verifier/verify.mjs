@@ -108,7 +108,7 @@ const EFFECTS = table({ 10: uint(), 13: uint() }, {
   28: (v) => tstr(v) && v !== "" });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
-  { 7: hash, 8: row(uint(), many(uint(), 1, 16)), 9: hash, 10: many(row(uint(), uint()), 1, 64) }));
+  { 7: hash, 8: row(uint(), many(uint(), 1, 16)), 9: hash, 10: many(row(uint(), uint(), uint()), 1, 64) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 40960), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
@@ -416,7 +416,7 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");
     const { bits, time, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
-    need(!(epoch.get(10) ?? []).some(([later, kept]) => p.log < later && p.index >= kept), "receipt-mismatch");
+    need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || (p.log === later && p.time < at)) && p.index >= kept), "receipt-mismatch");
     need(revocations.length === 0 || revocations.some((r) => targetOf(op.get(4), r[0])?.equals(r[1])), "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");

@@ -68,7 +68,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         28: lambda v: TEXT(v) and v != ""})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
-                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16)), 9: HASH, 10: many(row(uint(), uint()), 1, 64)}))
+                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16)), 9: HASH, 10: many(row(uint(), uint(), uint()), 1, 64)}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 def body(rule, *ops):
@@ -264,14 +264,14 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
     try:
         policy = parse_policy(policy, now)
         need(1 <= len(cert) <= 10240, "bad-certificate-file")  # check
-        x, log_index, _, _, log, _ = proof(policy, receipt_file, RECEIPT, lambda x: x[2] + cert + x[3])
+        x, log_index, _, _, log, cosigned = proof(policy, receipt_file, RECEIPT, lambda x: x[2] + cert + x[3])
         published = decode(x[2] + cert + x[3], OPERATION, "not-a-publication")[2]
         need(decode(published[3], PUBLISH, "not-a-publication")[1].get(2) == cert, "wrong-certificate")  # check
         if published_only: return "published"
         need(status_file is not None, "status-not-checked")  # check
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
         bits, when, revocations, epoch = kind(policy, status_file, log_index)
-        need(not any(log < later and log_index >= kept for later, kept in epoch.get(10, [])), "receipt-mismatch")  # check
+        need(not any((log, cosigned) < (later, at) and log_index >= kept for later, kept, at in epoch.get(10, [])), "receipt-mismatch")  # check
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
         if 26 in published[4]: who[5] = published[4][26]  # check
         need(revocations == [] or any(r[1] == who.get(r[0]) for r in revocations), "bad-cause")  # check
