@@ -51,6 +51,7 @@ func TestAbuse(t *testing.T) {
 	load.awaitProgress()
 
 	a := newAbuser(c, "127.0.0.66")
+	defer a.stop()
 	question := unpublishedOCSPRequest(t)
 	for i, p := range c.members {
 		limited := make(chan struct{})

@@ -4,6 +4,7 @@ package proxy
 import (
 	"bufio"
 	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -35,6 +36,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // These tests put a proxy between the commands and an honest node, and alter the traffic. A command may succeed only if
@@ -448,14 +450,17 @@ func TestProxyFlipsBits(t *testing.T) {
 				if !v.readOnly() && kind != "channel" {
 					subject = v.prepare(w)
 				}
+				harmless := false
 				w.withHook(func(c string, body []byte, a *answer) []byte {
 					if c == kind && a != nil && len(a.body) > 0 {
+						honest := bytes.Clone(a.body)
 						at := (i*len(a.body) + len(a.body)/2) / positions
 						bit := byte(1) << (i % 7)
 						if kind == "many receipts" && at < len(`{"receipts"`) {
 							bit = 1 // Go's JSON decoder ignores the case of field names.
 						}
 						a.body[at] ^= bit
+						harmless = kind == "snapshot" && bytes.Equal(decompressed(honest), decompressed(a.body))
 						n++
 					}
 					return body
@@ -464,7 +469,7 @@ func TestProxyFlipsBits(t *testing.T) {
 					if code != cli.ExitYes {
 						return
 					}
-					if !slices.Contains(partlyUnverified, kind) {
+					if !slices.Contains(partlyUnverified, kind) && !harmless {
 						t.Errorf("%s, position %d of %d in %s: exit 0\n%s", v.name, i, positions, kind, out)
 					}
 					if !v.outputIsTrue(w, subject, out) {
@@ -477,6 +482,25 @@ func TestProxyFlipsBits(t *testing.T) {
 			}
 		}
 	}
+}
+
+// decompressed returns a snapshot's receipt and its decompressed body, or nil if it is malformed. Some bits of the gzip
+// format, such as those of the time in its header, do not affect the result (RFC 1952, section 2.3.1).
+func decompressed(snapshot []byte) []byte {
+	in := bufio.NewReader(bytes.NewReader(snapshot))
+	receipt, err := verify.SnapshotReceipt(in)
+	if err != nil {
+		return nil
+	}
+	zipped, err := gzip.NewReader(in)
+	if err != nil {
+		return nil
+	}
+	body, err := io.ReadAll(zipped)
+	if err != nil {
+		return nil
+	}
+	return append(receipt, body...)
 }
 
 // TestProxyFlipsRequests checks that a command fails if one bit of its transaction is flipped on the way to the node.
