@@ -1,12 +1,15 @@
 package slicing
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"path"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A Resource is a PDU session, a subscription, a registration or an authentication that a visited network has created in a
@@ -40,6 +43,18 @@ func (r *Request) SessionName() string {
 		return ""
 	}
 	return fmt.Sprint(r.supi, " ", r.sessionID)
+}
+
+// SMFOf returns the NF instance id that an SMF gives for itself in a message about a PDU session, and its recovery time in
+// Unix nanoseconds (3GPP TS 29.502 clauses 6.1.6.2.9 to 6.1.6.2.11). Each is zero if the message lacks it.
+func SMFOf(h http.Header, body []byte) (id string, started int64) {
+	var m struct{ VsmfID, IsmfID, HSmfInstanceID, SmfInstanceID, RecoveryTime string }
+	document, _ := documentOf(h.Get("Content-Type"), body)
+	_ = json.Unmarshal(document, &m) // Filter and ParseRequest refuse a malformed message.
+	if t, err := time.Parse(time.RFC3339, m.RecoveryTime); err == nil {
+		started = t.UnixNano()
+	}
+	return cmp.Or(m.VsmfID, m.IsmfID, m.HSmfInstanceID, m.SmfInstanceID), started
 }
 
 // ResourceAddress returns the address of the Resource that a Use or a Release is for.

@@ -36,6 +36,7 @@ type exchange struct {
 	decision   slicing.Decision
 	observed   bool    // refusals are only logged
 	record     *record // of the resource that the request is for
+	smf        *smf    // the operator's own SMF, if the request gives a callback of it
 
 	answer       *http.Response
 	answerBody   []byte
@@ -86,6 +87,11 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 	}
 	if r.Callback {
 		if x.body, err = x.filter("request", reason.SliceNotLinked, x.incoming.Header, x.body); err != nil {
+			return err
+		}
+	}
+	if r.Outbound && !r.Callback && len(r.Callbacks) > 0 && strings.HasPrefix(r.Path, "/nsmf-") {
+		if x.smf, err = x.noteSMF(x.incoming.Header, x.body, r.Callbacks[0], g.daemon.Now().UnixNano()); err != nil {
 			return err
 		}
 	}
@@ -159,6 +165,16 @@ func (x *exchange) decide() (err error) {
 	}
 	if d.Verdict == slicing.Allow && !r.Outbound && r.Sender != "" && !g.admitsSender(r.Sender) {
 		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.TooManyResources, Detail: "the partner has used too many names for its SEPPs"}
+	}
+	if d.Verdict == slicing.Allow {
+		if lost, err := x.lost(); err != nil && !x.observed {
+			return err
+		} else if lost {
+			d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.ResourceUnknown, Detail: "the session's SMF has stopped or restarted"}
+			if r.Kind == slicing.Release { // Otherwise the record would count against the partner's limit for 90 days.
+				_ = x.broken(g.records.replace(x.record.key, x.record, nil))
+			}
+		}
 	}
 	if x.decision = d; d.Verdict == slicing.Allow {
 		g.decisions.WithLabelValues("request", "accepted").Inc()
@@ -251,7 +267,7 @@ func (x *exchange) newRecord() *record {
 	if x.decision.Partner != "" {
 		owner = x.decision.Partner.Network()
 	}
-	r := &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), Created: now.UnixNano(), Used: now.Unix()}
+	r := &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), SMF: x.smf, Created: now.UnixNano(), Used: now.Unix()}
 	if name := x.request.SessionName(); name != "" && !x.request.Outbound {
 		r.Name = []byte(keyOf("n", false, name))
 	}
@@ -293,6 +309,11 @@ func (x *exchange) settle(created *record) (err error) {
 		if err != nil || x.incoming.Method != http.MethodPut && location.Path == r.URL.Path {
 			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing or malformed"))
 		}
+		if created.Session && !r.Outbound {
+			if created.SMF, err = x.noteSMF(x.answer.Header, x.answerBody, slicing.Address(location), created.Created); err != nil {
+				return err
+			}
+		}
 		err = s.replace(resourceKey(r.Outbound, slicing.Address(location)), nil, created)
 	case x.record == nil || x.record.key == "":
 		return nil
@@ -303,7 +324,7 @@ func (x *exchange) settle(created *record) (err error) {
 	case succeeded && (moved || now.Sub(time.Unix(x.record.Used, 0)) > 24*time.Hour):
 		next := *x.record
 		if next.Used = now.Unix(); moved {
-			next.Callbacks = x.callbacks()
+			next.Callbacks, next.SMF = x.callbacks(), cmp.Or(x.smf, next.SMF)
 		}
 		err = s.replace(next.key, x.record, &next)
 	default:

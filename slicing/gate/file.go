@@ -35,6 +35,7 @@ type File struct {
 	Upstream     string                   `json:"upstream,omitempty"`
 	UpstreamN32F string                   `json:"upstream_n32f,omitempty"`
 	Outbound     string                   `json:"outbound,omitempty"`
+	NRF          string                   `json:"nrf,omitempty"`
 	InsideCA     string                   `json:"inside_ca,omitempty"`
 	Partners     map[slicing.PLMN]Partner `json:"partners,omitempty"`
 
@@ -138,6 +139,9 @@ func (f *File) checkSides() (err error) {
 	}
 	if f.Config.Upstream, err = parseUpstream("upstream", f.Upstream); err == nil {
 		f.Config.UpstreamN32F, err = parseUpstream("upstream_n32f", f.UpstreamN32F)
+	}
+	if err == nil {
+		f.Config.NRF, err = parseUpstream("nrf", f.NRF)
 	}
 	return err
 }

@@ -30,6 +30,7 @@ func TestFile(t *testing.T) {
 		{`"address"`, `"observe": true, "observe_ca": "missing.pem", "address"`, "observe_ca: "},
 		{`"001-01"`, `"1-1"`, "is not a PLMN"},
 		{`"listen"`, `"upstream_n32f": "sepp", "listen"`, "upstream_n32f: "},
+		{`"listen"`, `"nrf": "nrf", "listen"`, "nrf: "},
 		{`"listen"`, `"max_age": "0s", "listen"`, "max_age is"},
 		{`"listen"`, `"inside_ca": "missing.pem", "listen"`, "inside_ca: "},
 		{`"listen"`, `"trusted_proxies": {"10.0.0.1": "x-forwarded-for"}, "listen"`, "must use proxy-protocol"},

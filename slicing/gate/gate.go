@@ -53,7 +53,9 @@ type Config struct {
 	Upstream *url.URL
 	// UpstreamN32F, if not nil, gets all requests except those of N32-c.
 	UpstreamN32F *url.URL
-	// Inside, if not nil, holds the CAs that verify the operator's own SEPP, as the upstream and as a client of Outbound.
+	// NRF, if not nil, is the operator's own NRF. The gate asks it whether a session's SMF is still running.
+	NRF *url.URL
+	// Inside, if not nil, holds the CAs that verify the NRF and the operator's own SEPP, which is also the client of Outbound.
 	Inside *x509.CertPool
 	// Partners are the first settings for each partner. [Gate.SetPartners] replaces them.
 	Partners map[slicing.PLMN]Partner

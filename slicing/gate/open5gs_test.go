@@ -25,10 +25,15 @@ type replay struct {
 	gates     [2]*roaming.Gate
 	config    gate.Config
 	answers   chan string // the line with the answer to the next request
+	profiles  sync.Map    // from an NF instance id to the NRF's status and body
 }
 
 // TestOpen5GS replays testdata/open5gs.txt, which explains its format. It provokes TOO_MANY_RESOURCES and ANSWER_WITHHELD.
-func TestOpen5GS(t *testing.T) {
+func TestOpen5GS(t *testing.T) { runScript(t, "testdata/open5gs.txt") }
+
+func TestSMFRestarts(t *testing.T) { runScript(t, "testdata/restarts.txt") }
+
+func runScript(t *testing.T, file string) {
 	net, ctx := devnettest.Start(t, 1), t.Context()
 	visited, home, err := roaming.Pair(ctx, net.Dir, net.Client)
 	if err != nil {
@@ -36,12 +41,13 @@ func TestOpen5GS(t *testing.T) {
 	}
 	p := &replay{t: t, operators: [2]*roaming.Operator{visited, home}, answers: make(chan string, 1)}
 	p.config = gate.Config{Upstream: p.upstream(true), UpstreamN32F: p.upstream(false)}
+	p.config.NRF = p.serve(p.nrf)
 	link := testkit.Must(visited.Link(ctx, home, slicing.DefaultTerms(visited.PLMN, home.PLMN, "1-000001")))
 	testkit.Must(visited.Link(ctx, home, slicing.DefaultTerms(visited.PLMN, home.PLMN, "3")))
 	p.start()
 	defer p.stop()
 	script := strings.NewReplacer("$H", home.PLMN.Network().Domain(), "$V", visited.PLMN.Network().Domain(),
-		"$1", `{"sst":1,"sd":"000001"}`, "$2", `{"sst":2}`).Replace(string(testkit.Must(os.ReadFile("testdata/open5gs.txt"))))
+		"$1", `{"sst":1,"sd":"000001"}`, "$2", `{"sst":2}`).Replace(string(testkit.Must(os.ReadFile(file))))
 	var request string
 	for line := range strings.Lines(script) {
 		switch line = strings.TrimSpace(line); {
@@ -51,6 +57,9 @@ func TestOpen5GS(t *testing.T) {
 			p.start()
 		case line == "! end":
 			testkit.Must(0, home.Change(ctx, slicing.End, link))
+		case strings.HasPrefix(line, "! nrf "):
+			fields := append(strings.Fields(line), "")
+			p.profiles.Store(fields[2], fields[3:])
 		case line[0] == ':':
 			p.answers <- line
 		case line[0] == '=':
@@ -92,7 +101,7 @@ func encode(h http.Header, body string) string {
 }
 
 func (p *replay) upstream(n32c bool) *url.URL {
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, h *http.Request) {
+	return p.serve(func(w http.ResponseWriter, h *http.Request) {
 		body, _ := io.ReadAll(h.Body)
 		if strings.HasPrefix(h.URL.Path, "/n32c") != n32c || strings.Contains(string(body), "secret") || len(p.answers) == 0 ||
 			h.Header.Get("3gpp-Sbi-Routing-Binding") != "" {
@@ -110,7 +119,21 @@ func (p *replay) upstream(n32c bool) *url.URL {
 		}
 		w.WriteHeader(status)
 		_, _ = io.WriteString(w, answer)
-	}))
+	})
+}
+
+func (p *replay) nrf(w http.ResponseWriter, h *http.Request) {
+	id, ok := strings.CutPrefix(h.URL.Path, "/nnrf-nfm/v1/nf-instances/")
+	if !ok {
+		p.t.Errorf("the NRF got a request for %s", h.URL)
+	}
+	answer, _ := p.profiles.LoadOrStore(id, []string{"200", `{"nfStatus":"REGISTERED"}`})
+	w.WriteHeader(testkit.Must(strconv.Atoi(answer.([]string)[0])))
+	_, _ = io.WriteString(w, answer.([]string)[1])
+}
+
+func (p *replay) serve(handler http.HandlerFunc) *url.URL {
+	server := httptest.NewUnstartedServer(handler)
 	server.Config.Protocols = roaming.HTTP2()
 	server.Start()
 	p.t.Cleanup(server.Close)

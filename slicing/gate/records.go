@@ -27,7 +27,7 @@ const (
 
 // A key is the letter of a table and the hash of an address, which may name a subscriber. The table 'r' maps the key of
 // a resource to its record. In the table 'c', the key of each callback is followed by the key of its resource.
-// The table 'n' does the same for the names of sessions.
+// The table 'n' does the same for the names of sessions. restarts.go has the table 's'.
 type key string
 
 // resourceKey takes the direction of the request that created the resource.
@@ -48,6 +48,7 @@ type record struct {
 	slicing.Resource
 	Callbacks [][]byte `json:"callbacks,omitempty"` // their keys
 	Name      []byte   `json:"name,omitempty"`      // the key of a session's slicing.Request.SessionName
+	SMF       *smf     `json:"smf,omitempty"`       // nil unless it is a session whose SMF has named itself
 	Replaced  bool     `json:"replaced,omitempty"`  // the SMF has dropped the session; only its callbacks still pass
 	Created   int64    `json:"created"`             // Unix nanoseconds; a producer may use an address again
 	Used      int64    `json:"used"`                // Unix seconds, to within a day
