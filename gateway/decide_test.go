@@ -22,7 +22,7 @@ var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // cell returns a good certificate of a small cell that op-one holds, with a change.
 func cell(change func(*mirror.Certificate)) *mirror.Certificate {
-	c := &mirror.Certificate{Status: ledger.Good, Profile: "small-cell", Vendor: "acme", Holder: "op-one",
+	c := &mirror.Certificate{Status: ledger.Good, Profiles: []string{"small-cell"}, Vendor: "acme", Holder: "op-one",
 		NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(time.Hour)}
 	if change != nil {
 		change(c)
@@ -52,7 +52,7 @@ func TestDecide(t *testing.T) {
 		"expired":               {cell(func(c *cert) { c.NotAfter = noon.Add(-time.Second) }), reason.PeerOutsideValidity},
 		"not yet valid":         {cell(func(c *cert) { c.NotBefore = noon.Add(time.Second) }), reason.PeerOutsideValidity},
 		"other holder":          {cell(func(c *cert) { c.Holder = "op-two" }), reason.PeerNotAllowed},
-		"other profile":         {cell(func(c *cert) { c.Profile = "iot" }), reason.PeerNotAllowed},
+		"other profile":         {cell(func(c *cert) { c.Profiles = []string{"iot"} }), reason.PeerNotAllowed},
 		"deactivated":           {cell(func(c *cert) { c.Activation = ledger.Suspended }), reason.PeerDeactivated},
 		"rule without a holder": {cell(func(c *cert) { c.Vendor, c.Activation = "bolt", ledger.Revoked }), reason.Accepted},
 	} {

@@ -10,7 +10,7 @@ import (
 
 func TestForeignDeviceNeedsARuleThatNamesItsOperator(t *testing.T) {
 	now := time.Now()
-	c := &mirror.Certificate{Status: ledger.Good, NotAfter: now, Profile: "iot", Operator: "op-two", Holder: "op-two",
+	c := &mirror.Certificate{Status: ledger.Good, NotAfter: now, Profiles: []string{"iot"}, Operator: "op-two", Holder: "op-two",
 		Vendor: "op-two/foreign-acme", Foreign: true}
 	for _, test := range []struct {
 		rule     Rule

@@ -15,7 +15,7 @@ import (
 // A Rule admits the certificates that match all of its lists. An empty list matches everything, but a rule must have
 // at least one list. Organisations are named by their short names.
 type Rule struct {
-	Profiles []string `json:"profiles,omitempty"` // values of mirror.Certificate.Profile
+	Profiles []string `json:"profiles,omitempty"` // one must be in mirror.Certificate.Profiles
 	Vendors  []string `json:"vendors,omitempty"`
 	// Holders also demands that the holder has not suspended or revoked its activation of the device.
 	Holders []string `json:"holders,omitempty"`
@@ -77,15 +77,16 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		}
 		code = reason.PeerDeactivated
 	}
-	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", c.Profile, c.Vendor, c.Holder, c.Zone)
+	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", strings.Join(c.Profiles, " and "), c.Vendor, c.Holder, c.Zone)
 }
 
-// coversKind reports whether a certificate matches the rule in the facts that never change.
+// coversKind reports whether a certificate matches the rule in all but its holder.
 func (r Rule) coversKind(c *mirror.Certificate) bool {
 	if c.Foreign && len(r.Vendors)+len(r.Holders)+len(r.Zones) == 0 {
 		return false // Any operator can publish a foreign device under any profile, so the rule must name the operator.
 	}
-	return matches(r.Profiles, c.Profile) && matches(r.Vendors, c.Vendor) && r.coversZone(c)
+	profiled := len(r.Profiles) == 0 || slices.ContainsFunc(c.Profiles, func(p string) bool { return slices.Contains(r.Profiles, p) })
+	return profiled && matches(r.Vendors, c.Vendor) && r.coversZone(c)
 }
 
 func (r Rule) coversZone(c *mirror.Certificate) bool {

@@ -195,12 +195,11 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		tx.at.LastChange = e.Index // Its operator certificates depend on its identity certificates.
 	}
 	if _, rekey := e.Args.(*ledger.Rekey); rekey {
-		d.Identities = nil
+		if d.Identities = nil; d.Independent && !slices.Contains(d.Kept, p.Profile) {
+			d.Kept = append(d.Kept, p.Profile)
+		}
 	}
-	if !d.Independent || d.Identities == nil { // Gateways admit by profile, so the vendor alone must not change it.
-		d.Profile = p.Profile
-	}
-	d.Identities = append(d.Identities, record.Publication)
+	d.Identities = append(d.Identities, identityRecord{record.Publication, p.Profile})
 	return tx.putDevice(&d, effects)
 }
 
@@ -213,7 +212,7 @@ func (tx *Tx) foreign(e *Entry, a *ledger.Foreign) error {
 	} else if known {
 		tx.at.LastChange = e.Index // Its operator certificates depend on it.
 	}
-	d := deviceRecord{Profile: a.Profile, Identities: []publication{{e.Index, origin}}, Foreign: a.Vendor}
+	d := deviceRecord{Identities: []identityRecord{{publication{e.Index, origin}, a.Profile}}, Foreign: a.Vendor}
 	return errors.Join(tx.put(indexKey(keyActivation, e.Index), effects.Device), tx.putDevice(&d, effects))
 }
 
@@ -229,7 +228,7 @@ func (tx *Tx) lifecycleStep(e *Entry, step ledger.LifecycleStep) error {
 	}
 	switch a := step.(type) {
 	case *ledger.Activate:
-		d.Activation, d.Independent = e.Index, a.Frees(effects)
+		d.Activation, d.Independent, d.Kept = e.Index, a.Frees(effects), []uint64{d.Identities[len(d.Identities)-1].Profile}
 		if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
 			return err
 		}

@@ -49,7 +49,8 @@ type watched struct {
 	certificate *certificateRecord // nil if it is not published or the lookup failed
 	device      *deviceRecord
 	err         error
-	confirmed   int       // the number of the quorum's bulk revocations when enough nodes last showed the device
+	shown       int       // the number of nodes that have shown the device when all were asked
+	confirmed   uint64    // the size of the log at which enough nodes confirmed the device's record, or 0
 	retry       time.Time // until when a refusal stands without a new lookup
 }
 
@@ -114,20 +115,39 @@ func (l *Light) evaluate(k *knowledge, s *State, hash ledger.Hash, w *watched) (
 	if w == nil || w.under != k || w.certificate == nil || w.certificate.Device != nil && w.device == nil {
 		return nil, false
 	}
-	c, err := s.describe(hash, w.certificate, w.device)
+	d := w.device
+	if d != nil && d.Independent && w.confirmed == 0 { // A node may have hidden the certificate that decides Kept.
+		d = new(*d)
+		d.Kept = nil
+	}
+	c, err := s.describe(hash, w.certificate, d)
 	switch {
 	case err != nil:
 		return nil, false
 	case s.statuses.Status(c.Index) != ledger.Good:
 		return c, true
-	case c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed < len(s.bulk) &&
-		s.bulk[len(s.bulk)-1].Index > w.device.Activation:
-		// The quorum may have revoked an identity certificate that is newer than the records, or that a node left out.
-		if identity, _ := s.identity(w.device); identity.Status != ledger.Good && c.Status == ledger.Good {
-			return nil, false
-		}
+	case c.Status == ledger.Good && c.Operator != "" && d != nil && !c.Foreign && l.incomplete(s, c, w):
+		return nil, false
 	}
 	return c, l.cfg.Admits(c)
+}
+
+// incomplete reports whether entries that the records lack could decide about a device's good operator certificate.
+// The ledger passes a suspension of any identity certificate on to the operator certificate, so the snapshot shows it.
+// The exception is a suspension during an independent activation, which counts once a quorum overrules that.
+func (l *Light) incomplete(s *State, c *Certificate, w *watched) bool {
+	switch d := w.device; {
+	case c.Activation != ledger.Good: // The certificate would not be good without one, which may be independent.
+		return true
+	case !d.Independent:
+		return false
+	case len(s.bulk) == 0 || s.bulk[len(s.bulk)-1].Index < max(d.Activation, w.confirmed):
+		return len(c.Profiles) == 0 && !l.cfg.Admits(c)
+	}
+	// While a known identity certificate is good, the device has no newer key that the quorum could have revoked.
+	identity, _ := s.identity(w.device)
+	independent, _ := s.independent(w.device)
+	return w.confirmed == 0 || !independent || identity.Status != ledger.Good
 }
 
 // await joins or queues the lookup of a peer's certificate, and returns its result. A connected peer needs no slot,
@@ -187,12 +207,32 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	ctx = client.WithTreeCheck(limited, func(tree tlog.Checkpoint) error { return l.covers(limited, tree) })
 	k, _ := l.current()
 	batch = l.finish(batch, l.fetchCertificates(ctx, k, batch), false)
-	batch = l.finish(batch, l.fetchDevices(ctx, k, batch, lookupTimeout, l.cfg.Client), false)
+	batch = l.finish(batch, l.addDevices(ctx, k, batch, askDevices(ctx, l.cfg.Client, deviceIDs(batch), 0, lookupTimeout)), false)
 	var err error
-	if next(); len(l.nodes) > 1 {
-		err = l.fetchDevices(ctx, k, batch, opinionTimeout, l.nodes...)
+	if next(); len(l.nodes) > 1 && len(batch) > 0 {
+		batch, err = l.askEveryNode(ctx, k, batch)
 	}
 	l.finish(batch, err, true)
+}
+
+// askEveryNode asks all nodes about the devices of a batch, and ends each lookup as soon as the answers settle it. It
+// returns the other lookups, and an error if no node has answered.
+func (l *Light) askEveryNode(ctx context.Context, k *knowledge, batch []*lookup) (_ []*lookup, err error) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ids, size, answers := deviceIDs(batch), l.Size(), make(chan deviceAnswer, len(l.nodes))
+	for _, node := range l.nodes {
+		requests.Go(func() { answers <- askDevices(ctx, node, ids, size, opinionTimeout) })
+	}
+	for i := 0; i < len(l.nodes) && len(batch) > 0; i++ {
+		if failure := l.addDevices(ctx, k, batch, <-answers); i == 0 || failure == nil {
+			err = failure
+		}
+		batch = l.finish(batch, nil, false)
+	}
+	return batch, err
 }
 
 // finish ends the lookups that have failed or are settled, or else all. It returns the others.
@@ -201,7 +241,9 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 	return slices.DeleteFunc(batch, func(x *lookup) bool {
 		w := x.result
 		c, settled := l.evaluate(k, s, x.hash, w)
-		if !settled && !all && err == nil && w.certificate != nil && w.certificate.Device != nil {
+		// The vendor can revoke an independent device's identity at any time. A connection must not depend on a lookup then.
+		unconfirmed := c != nil && c.Status == ledger.Good && c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed == 0
+		if (!settled || unconfirmed) && !all && err == nil && w.certificate != nil && w.certificate.Device != nil {
 			return false
 		}
 		if cause := cmp.Or(w.err, err); c == nil && (cause != nil || w.certificate != nil) {
@@ -261,47 +303,68 @@ func foundRecord(f *client.Found, der []byte) (*certificateRecord, error) {
 	return new(newCertificateRecord(f.LogIndex, p, cert, &f.Effects)), nil
 }
 
-// fetchDevices fetches the devices that the publications name. A node can leave entries out but cannot invent any, so
-// the most complete answer wins. It is confirmed if f+1 sources show the device, and at least two, because a source may be a
-// replica. fetchDevices fails if no source answers.
-func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup, timeout time.Duration, sources ...*client.Client) error {
-	var ids []ledger.Hash
+func deviceIDs(batch []*lookup) (ids []ledger.Hash) {
 	for _, x := range batch {
 		ids = append(ids, *x.result.certificate.Device)
 	}
-	_, before := l.current()
-	requestCtx, cancel := context.WithTimeout(ctx, timeout)
+	return ids
+}
+
+// A deviceAnswer has the verified devices that one source shows.
+type deviceAnswer struct {
+	devices map[ledger.Hash]*client.Device
+	size    uint64 // the number of log entries that the node claimed to have before it answered, or 0 if it was not asked
+	err     error
+}
+
+// askDevices asks a source about devices. If size is not 0, it first waits until the source has that many log entries,
+// because an honest node that is behind would confirm a liar's omission.
+func askDevices(ctx context.Context, source *client.Client, ids []ledger.Hash, size uint64, timeout time.Duration) deviceAnswer {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answers, errs := make([][]*client.Device, len(sources)), make([]error, len(sources))
-	var requests sync.WaitGroup
-	for i, c := range sources {
-		requests.Go(func() {
-			errs[i] = c.Retry(requestCtx, func() (err error) { answers[i], err = c.Devices(requestCtx, ids); return err })
-		})
-	}
-	if requests.Wait(); !slices.Contains(errs, nil) {
-		return errs[0]
-	}
-	best, shown, names := make([]*deviceRecord, len(batch)), make([]int, len(batch)), []ledger.OrgID{}
-	for _, devices := range answers {
-		for i, d := range devices {
-			if d == nil || d.ID != ids[i] {
-				continue
-			}
-			w := batch[i].result
-			shown[i]++
-			if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), cmp.Or(best[i], w.device).extent()) > 0 {
-				best[i], names = r, append(names, d.Owner, d.Holder)
+	a := deviceAnswer{devices: map[ledger.Hash]*client.Device{}, size: size}
+	a.err = source.Retry(ctx, func() error {
+		if size > 0 {
+			if err := source.AwaitSize(ctx, size, timeout); err != nil {
+				return err
 			}
 		}
+		devices, err := source.Devices(ctx, ids)
+		for i, d := range devices {
+			if d != nil && d.ID == ids[i] {
+				a.devices[d.ID] = d
+			}
+		}
+		return err
+	})
+	return a
+}
+
+// addDevices adds an answer to the lookups. A node can leave entries out but cannot invent any, so the most complete
+// record wins. It is confirmed once f+1 nodes have shown the device, and at least two, because a node may be a replica.
+func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a deviceAnswer) error {
+	var names []ledger.OrgID
+	for _, d := range a.devices {
+		names = append(names, d.Owner, d.Holder)
 	}
-	if err := l.fetchNames(ctx, k, names); err != nil {
+	if err := cmp.Or(a.err, l.fetchNames(ctx, k, names)); err != nil {
 		return err
 	}
-	for i, x := range batch {
-		x.result.device = cmp.Or(best[i], x.result.device)
-		if shown[i] > max(1, l.cfg.Client.Trust().Policy().F()) {
-			x.result.confirmed = len(before.bulk)
+	for _, x := range batch {
+		w := x.result
+		d := a.devices[*w.certificate.Device]
+		// A liar could outdo every honest answer with one entry that is newer than those.
+		if d == nil || a.size > 0 && max(d.Certificates[len(d.Certificates)-1].LogIndex, d.ActivationIndex) >= a.size {
+			continue
+		}
+		if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), w.device.extent()) > 0 {
+			w.device = r
+		}
+		if a.size > 0 {
+			w.shown++
+		}
+		if w.shown > max(1, l.cfg.Client.Trust().Policy().F()) {
+			w.confirmed = a.size
 		}
 	}
 	return nil
@@ -309,7 +372,7 @@ func (l *Light) fetchDevices(ctx context.Context, k *knowledge, batch []*lookup,
 
 // newDeviceRecord returns what a node's answer proves about the device of a certificate.
 func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
-	r := &deviceRecord{Vendor: d.Owner, Profile: d.Profile, Activation: d.ActivationIndex, Independent: d.Independent}
+	r := &deviceRecord{Vendor: d.Owner, Activation: d.ActivationIndex, Independent: d.Independent, Kept: []uint64{d.Profile}}
 	// Every change of holder revokes the activation and the operator certificates, so these prove the holder.
 	if c.Profile == ledger.OperatorProfile {
 		r.Holder = c.Owner
@@ -320,7 +383,8 @@ func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
 		r.Foreign = d.Vendor
 	}
 	for _, identity := range d.Certificates {
-		r.Identities = append(r.Identities, newPublication(identity.LogIndex, &identity.Effects))
+		profile := cmp.Or(identity.Effects.Profile, d.Profile) // Only the newest publication of a foreign device can be good.
+		r.Identities = append(r.Identities, identityRecord{newPublication(identity.LogIndex, &identity.Effects), profile})
 	}
 	return r
 }

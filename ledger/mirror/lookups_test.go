@@ -22,7 +22,7 @@ func TestRecordsStayBounded(t *testing.T) {
 	for i := range uint64(6 * admittedWeight / 5) {
 		var hash ledger.Hash
 		binary.BigEndian.PutUint64(hash[:], i)
-		k.admitted.put(hash, &watched{device: &deviceRecord{Identities: []publication{newPublication(i, effects)}},
+		k.admitted.put(hash, &watched{device: &deviceRecord{Identities: []identityRecord{{newPublication(i, effects), 1}}, Kept: []uint64{1}},
 			certificate: &certificateRecord{Publication: newPublication(i, effects), Device: new(hash), CA: new(hash),
 				Serial: string(hash[:16]), Number: make([]byte, 20)}})
 		if i%1000 == 0 && k.admitted.get(regular) == nil {

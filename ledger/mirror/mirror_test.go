@@ -76,7 +76,7 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 		"www":  "good|op-one|operator|||op-one|no status|org:op-one",
 	} {
 		c := lookup(name)
-		got := fmt.Sprintf("%s|%s|%s|%s|%s|%s|%s|%s", c.Status, c.Operator, c.Profile, c.Vendor, c.Serial, c.Holder, c.Activation,
+		got := fmt.Sprintf("%s|%s|%s|%s|%s|%s|%s|%s", c.Status, c.Operator, strings.Join(c.Profiles, ","), c.Vendor, c.Serial, c.Holder, c.Activation,
 			strings.TrimPrefix(c.DID, "did:quorate:quorate.example:"))
 		if got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)

@@ -68,6 +68,12 @@ type publication struct {
 	Origin []byte `cbor:"2,keyasint"` // the encoded ledger.Effects that a bulk revocation can refer to
 }
 
+// An identityRecord is the publication of an identity certificate or of a foreign device.
+type identityRecord struct {
+	publication
+	Profile uint64 `cbor:"3,keyasint"`
+}
+
 type certificateRecord struct {
 	_           struct{} `cbor:",toarray"`
 	Publication publication
@@ -107,11 +113,11 @@ type deviceRecord struct {
 	_           struct{} `cbor:",toarray"`
 	Vendor      ledger.OrgID
 	Holder      ledger.OrgID
-	Profile     uint64        // of its newest identity certificate
-	Identities  []publication // the certificates over its current key
-	Activation  uint64        // index of the holder's activation, or 0
-	Independent bool          // that activation is independent and not revoked
-	Foreign     string        // ledger.Foreign.Vendor, or empty
+	Identities  []identityRecord // the certificates over its current key
+	Activation  uint64           // index of the holder's activation, or 0
+	Independent bool             // that activation is independent and not revoked
+	Kept        []uint64         // while Independent: the newest profile before that activation, and those of later rekeys
+	Foreign     string           // ledger.Foreign.Vendor, or empty
 }
 
 // An entryStatus is a status with the log entry that caused it.

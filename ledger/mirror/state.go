@@ -18,7 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// OperatorProfile is the Profile of a certificate for an operator's own names.
+// OperatorProfile is the profile of a certificate for an operator's own names.
 const OperatorProfile = "operator"
 
 // maxCached bounds the lookups that a cache remembers. Each takes about 400 bytes.
@@ -45,13 +45,15 @@ type Certificate struct {
 	Operator string
 	// Zone is the zone to which that operator has assigned the device, such as "cn/beijing". It may be empty.
 	Zone string
-	// Profile is the name of the identity's profile, such as "small-cell", also for a device's operator certificate. It
-	// is OperatorProfile for an operator's own names.
-	Profile string
-	Vendor  string // short name of the organisation that published the identity; empty for an operator's own names
-	Serial  string // the device's serial or a network function's instance id; may be empty
-	Holder  string // short name of the organisation that holds the device, or whose own names these are
-	DID     string // of the device or network function, or else of the organisation
+	// Profiles has the name of an identity certificate's profile, such as "small-cell", or OperatorProfile for an
+	// operator's own names. A device's operator certificate has the profiles of the device's good identity certificates.
+	// Under an independent activation, it keeps the newest profile from before the activation and gains others only
+	// by a rekey. Once it is not good, it has the profiles of all the device's identity certificates.
+	Profiles []string
+	Vendor   string // short name of the organisation that published the identity; empty for an operator's own names
+	Serial   string // the device's serial or a network function's instance id; may be empty
+	Holder   string // short name of the organisation that holds the device, or whose own names these are
+	DID      string // of the device or network function, or else of the organisation
 	// Foreign is set if the device's vendor took no part. Vendor is then OPERATOR/NAME, with the operator's name for the
 	// vendor, and only that operator attests to Vendor, Serial and Profile.
 	Foreign bool
@@ -161,9 +163,9 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 		c.CAKey = *r.CAKey
 	}
 	if r.Profile == ledger.OperatorProfile {
-		c.Operator, c.Profile, c.Zone = owner, OperatorProfile, r.Zone
+		c.Operator, c.Profiles, c.Zone = owner, []string{OperatorProfile}, r.Zone
 	} else {
-		c.Vendor, c.Profile = owner, profileName(r.Profile)
+		c.Vendor, c.Profiles = owner, []string{profileName(r.Profile)}
 	}
 	st, err := s.effectiveStatus(r.Publication)
 	if err == nil && r.Device != nil {
@@ -208,15 +210,43 @@ func (s *State) addDevice(c *Certificate, d *deviceRecord, own entryStatus) (ent
 	if c.Operator == "" {
 		return own, nil
 	}
-	c.Profile = profileName(d.Profile)
-	if independent, err := s.independent(d); independent && c.Activation != ledger.Revoked || err != nil {
+	independent, err := s.independent(d)
+	if err != nil {
 		return own, err
 	}
-	identity, err := s.identity(d)
-	if identity.Status > own.Status {
-		own = identity
+	if independent = independent && c.Activation != ledger.Revoked; !independent {
+		identity, err := s.identity(d)
+		if err != nil {
+			return own, err
+		}
+		if identity.Status > own.Status {
+			own = identity
+		}
 	}
+	c.Profiles, err = s.profiles(d, independent, own.Status)
 	return own, err
+}
+
+// profiles returns the Profiles of a device's operator certificate that has a status. Apart from d.Kept, each rests on
+// one entry that is still good. A node that hides other entries from a [Light] therefore cannot add a profile.
+func (s *State) profiles(d *deviceRecord, independent bool, status ledger.Status) (names []string, err error) {
+	for _, p := range d.Identities {
+		st, err := s.effectiveStatus(p.publication)
+		if err != nil {
+			return nil, err
+		}
+		// Gateways admit by profile, so the vendor alone must not change that of an independent activation.
+		if status != ledger.Good || st.Status == ledger.Good && (!independent || p.Index < d.Activation) {
+			names = append(names, profileName(p.Profile))
+		}
+	}
+	if independent || status != ledger.Good {
+		for _, id := range d.Kept {
+			names = append(names, profileName(id))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // identity returns a device's status by the ledger's rule: it is suspended if any of its certificates is, good if any
@@ -224,7 +254,7 @@ func (s *State) addDevice(c *Certificate, d *deviceRecord, own entryStatus) (ent
 func (s *State) identity(d *deviceRecord) (entryStatus, error) {
 	out := entryStatus{Status: ledger.Revoked}
 	for _, p := range d.Identities {
-		st, err := s.effectiveStatus(p)
+		st, err := s.effectiveStatus(p.publication)
 		if err != nil || st.Status == ledger.Suspended {
 			return st, err
 		}
