@@ -2,8 +2,6 @@
 
 DIST ?= dist
 PROGRAMS = quorate quorate-node quorate-gateway
-# BIN is the directory with the programs that go into the package.
-BIN ?= $(DIST)
 VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' internal/cli/version.go)
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SBOM ?= go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
@@ -39,12 +37,12 @@ bench:
 
 package: PKCS11 = 1
 package: STAGE = $(DIST)/stage
-package: $(PROGRAMS:%=$(BIN)/%)
+package: $(PROGRAMS:%=$(DIST)/%)
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/man
 	go run ./internal/gendocs man $(STAGE)/man && gzip -9n $(STAGE)/man/*
-	set -e; for shell in bash zsh fish; do $(BIN)/quorate completion $$shell >$(STAGE)/$$shell; done
+	set -e; for shell in bash zsh fish; do $(DIST)/quorate completion $$shell >$(STAGE)/$$shell; done
 	gzip -9n <CHANGELOG.md >$(STAGE)/changelog.gz
-	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BIN=$(BIN) STAGE=$(STAGE) \
+	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BIN=$(DIST) STAGE=$(STAGE) \
 		$(NFPM) package --config deploy/debian/nfpm.yaml --packager deb --target $(DIST)
 
 # The release is in $(DIST)/release. Its programs have no version control data, which would differ with a clone's tags.

@@ -80,8 +80,8 @@ func TestSamples(t *testing.T) {
 	for _, s := range samples() {
 		for _, kind := range s.kinds {
 			t.Run(s.profile+"/"+kind.String(), func(t *testing.T) {
-				if kind == profile.RSA && testing.Short() {
-					t.Skip("generating this key is slow")
+				if kind == profile.RSA {
+					testtier.Soak(t) // Generating this key is slow.
 				}
 				t.Parallel()
 				dir := t.TempDir()

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 const module = "github.com/quorate-pki/quorate/"
@@ -38,6 +40,10 @@ func Main(m *testing.M, programs ...string) int {
 	}
 	// They must not use the developer's saved contexts either.
 	os.Setenv("QUORATE_CONFIG", filepath.Join(dir, "config.json"))
+	if !testtier.Soaking() {
+		// The tests start thousands of short commands, which spend a quarter of their time on collecting a tiny heap.
+		os.Setenv("GOGC", "400")
+	}
 	return m.Run()
 }
 
@@ -46,8 +52,9 @@ func Main(m *testing.M, programs ...string) int {
 func Build(program, out string, tags ...string) error {
 	info, ok := debug.ReadBuildInfo()
 	race := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-	args := []string{"build", "-ldflags=-s -w", "-tags=" + strings.Join(tags, ","), fmt.Sprint("-race=", race), "-o", out}
-	if output, err := exec.Command("go", append(args, module+"cmd/"+program)...).CombinedOutput(); err != nil {
+	// Linking takes seconds. Unlike "go build", "go run" caches the linked program, so let it copy that instead of running it.
+	args := []string{"run", "-exec=cp", "-ldflags=-s -w", "-tags=" + strings.Join(tags, ","), fmt.Sprint("-race=", race)}
+	if output, err := exec.Command("go", append(args, module+"cmd/"+program, out)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", program, err, output)
 	}
 	return nil

@@ -38,9 +38,9 @@ func read(t *testing.T, path string) []byte {
 }
 
 // buildPackage builds the Debian package and returns its path. The variables are passed to make.
-func buildPackage(t *testing.T, variables ...string) string {
+func buildPackage(t *testing.T) string {
 	dist := t.TempDir()
-	run(t, testtier.Peer(t, "make"), append(variables, "package", "DIST="+dist, "NFPM="+testtier.Peer(t, "nfpm"))...)
+	run(t, testtier.Peer(t, "make"), "package", "DIST="+dist)
 	debs, _ := filepath.Glob(filepath.Join(dist, "quorate_"+cli.Version+"_*.deb"))
 	if len(debs) != 1 {
 		t.Fatalf("the packages of version %s are %q, want one", cli.Version, debs)
@@ -50,13 +50,10 @@ func buildPackage(t *testing.T, variables ...string) string {
 
 // TestDebianPackage builds the package, unpacks it and runs the demo from it.
 func TestDebianPackage(t *testing.T) {
+	testtier.Soak(t)
 	harness.Uses(t)
-	root, dpkg := t.TempDir(), testtier.Peer(t, "dpkg-deb")
-	var variables []string
-	if !testtier.Long() { // the package's own build takes minutes
-		variables = append(variables, "BIN="+filepath.Dir(testtier.Peer(t, "quorate")))
-	}
-	run(t, dpkg, "-x", buildPackage(t, variables...), root)
+	root := t.TempDir()
+	run(t, testtier.Peer(t, "dpkg-deb"), "-x", buildPackage(t), root)
 
 	for _, path := range []string{
 		"usr/share/man/man1/quorate.1.gz",
@@ -74,12 +71,10 @@ func TestDebianPackage(t *testing.T) {
 	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
 		t.Errorf("the demo revoked nothing:\n%s", out)
 	}
-	if testtier.Long() {
-		for _, program := range []string{"quorate", "quorate-node", "quorate-gateway"} {
-			info := run(t, "go", "version", "-m", filepath.Join(root, "usr/bin", program))
-			if !strings.Contains(info, "eclipse-keypont/crypto11") {
-				t.Errorf("%s cannot use PKCS#11", program)
-			}
+	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway"} {
+		info := run(t, "go", "version", "-m", filepath.Join(root, "usr/bin", program))
+		if !strings.Contains(info, "eclipse-keypont/crypto11") {
+			t.Errorf("%s cannot use PKCS#11", program)
 		}
 	}
 	for _, program := range []string{"node", "serve", "gateway", "slice-gate"} {

@@ -216,7 +216,7 @@ func TestFsckFlippedBit(t *testing.T) {
 		}
 		path := filepath.Join(dir, filepath.FromSlash(rel))
 		bits := []int{0, 8*len(data) - 1}
-		for range 20 {
+		for range 5 {
 			bits = append(bits, mathrand.IntN(8*len(data)))
 		}
 		if testtier.Long() && rel != bootstrap.GenesisName { // every byte

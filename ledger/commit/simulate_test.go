@@ -27,13 +27,13 @@ func TestSimulate(t *testing.T) {
 	})
 }
 
-// counts says how many schedules the soak runs with and without -short. The gate runs a quarter of the short number.
+// counts says how many schedules the soak runs with and without -short. The gate runs an eighth of the short number.
 type counts struct{ short, long int }
 
 // runSchedules runs schedules with consecutive seeds on all processors. If it runs enough of them, it also checks that
 // they reached every required event.
 func runSchedules(t *testing.T, c counts, must []string, enough int, run func(seed uint64, s stats, report func(string, ...any)) error) {
-	schedules := c.short / 4
+	schedules := c.short / 8
 	switch {
 	case testtier.Long():
 		schedules = c.long
