@@ -247,6 +247,8 @@ var edits = [][2]string{
 	{"(name, sig[:4]) == key[:2]", "name == key[0]"},
 	{" if other[1] == key[1]]", "]"},
 	{"other[2] for other in logs if other[1] == key[1]", "key[2]"},
+	{"(log, cosigned) < (later, at)", "log < later"},
+	{"(log, cosigned) < (later, at)", "(log, cosigned) <= (later, at)"},
 }
 
 // rules are edits that each loosen one rule of the CDDL.
@@ -261,7 +263,8 @@ var rules = [][2]string{
 	{" and all(map(rule, v))", ""},
 	{"len(v) == len(rules) and ", ""},
 	{" and all(r(x) for r, x in zip(rules, v))", ""},
-	{"must.keys() <= v.keys() and ", ""},
+	{"must.keys() <= v.keys() <= ", "v.keys() <= "},
+	{" <= {*must, *may} and all({**must, **may}[k](x) for k, x in v.items())", " and all({**must, **may}.get(k, lambda x: True)(x) for k, x in v.items())"},
 	{" and all({**must, **may}[k](x) for k, x in v.items())", ""},
 	{"row(uint(1, 1), uint(2, 2), table", "row(uint(), uint(2, 2), table"},
 	{"row(uint(1, 1), uint(2, 2), table", "row(uint(1, 1), uint(), table"},
@@ -349,7 +352,6 @@ var rules = [][2]string{
 
 // TestVectorsCoverEveryCheck deletes each check of the Python verifier in turn, and requires that some vector fails.
 func TestVectorsCoverEveryCheck(t *testing.T) {
-	testtier.Soak(t)
 	text := source(t)
 	all := mutants(text)
 	deleted := len(all)
@@ -359,6 +361,7 @@ func TestVectorsCoverEveryCheck(t *testing.T) {
 		}
 		all = append(all, mutant{fmt.Sprintf("%q for %q", e[1], e[0]), strings.Replace(text, e[0], e[1], 1)})
 	}
+	testtier.Soak(t) // The gate checks only that the edits still apply.
 	var sources []string
 	for _, m := range all {
 		sources = append(sources, m.source)
