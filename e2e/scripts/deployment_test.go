@@ -114,7 +114,8 @@ func (d *deployment) startOperator() {
 			--url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080 --database postgres://quorate@database.example/postgres
 		mv svc/root.key svc/admin.json .
 		jq '.trusted_proxies = {"`+addressOf("balancer")+`": "proxy-protocol"} | .monitor = ":8449" | .components.login =
-			{listen: ":8444", url: "https://login.op-one.example:8444", issuer: "https://login.op-one.example:8444"}' svc/service.json >edited
+			{listen: ":8444", url: "https://login.op-one.example:8444", issuer: "https://login.op-one.example:8444", phone_app: true}' \
+			svc/service.json >edited
 		cat edited >svc/service.json`)
 	for _, instance := range []string{"instance-1", "instance-2"} {
 		d.must("switch", fmt.Sprintf("cp -a ../op-one/svc ../op-one/admin.json ../op-one/policy ../%s", instance))

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,8 +48,8 @@ func (c *cluster) leader() string {
 	}
 }
 
-// TestLeadershipMoves transfers the leadership every 50 ms under load. Every submission must get one result, the same
-// at all members, and no member may be accused of misbehaviour.
+// TestLeadershipMoves transfers the leadership up to 20 times per second under load. Every submission must get one
+// result, the same at all members, and no member may be accused of misbehaviour.
 func TestLeadershipMoves(t *testing.T) {
 	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
@@ -56,13 +57,17 @@ func TestLeadershipMoves(t *testing.T) {
 	begun := c.term()
 	over := make(chan struct{})
 	var moving sync.WaitGroup
+	var answered atomic.Bool
 	moves := 0
 	moving.Go(func() {
-		every := time.NewTicker(50 * time.Millisecond)
-		defer every.Stop()
-		for {
+		// On a slow machine no leader commits anything in the shortest pause, so the pause grows until a result arrives.
+		const shortest = 50 * time.Millisecond
+		for pause := shortest; ; pause += pause / 10 {
+			if answered.Swap(false) {
+				pause = shortest
+			}
 			select {
-			case <-every.C:
+			case <-time.After(pause):
 				for _, name := range c.Running() {
 					c.Node(name).HandOver()
 				}
@@ -90,6 +95,7 @@ func TestLeadershipMoves(t *testing.T) {
 					t.Errorf("%s: %v", first, err)
 				}
 				results[i] = res
+				answered.Store(true)
 			}
 		})
 	}
