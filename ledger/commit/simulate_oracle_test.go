@@ -320,7 +320,7 @@ type stats map[string]int
 
 // simulationEvents are the events that the schedules must reach between them for the test to be meaningful.
 var simulationEvents = []string{
-	"schedules", "4 constant members", "7 members for ever", "votes", "false votes", "double votes", "crashes", "signatures lost by a crash", "signatures durable but not reported", "final blocks lost by a crash",
+	"schedules", "4 constant members", "7 constant members", "votes", "false votes", "double votes", "crashes", "signatures lost by a crash", "signatures durable but not reported", "final blocks lost by a crash",
 	"final blocks durable but not reported", "starts with a memory ahead", "early cosignatures", "blocks ahead of the clock", "refreshed",
 	"handovers", "blocks without effect", "conflicts", "signatures", "finalised", "dropped",
 	"doubled", "partitions", "clocks set", "lies", "echoes",
