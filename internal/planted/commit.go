@@ -67,7 +67,7 @@ var commitBugs = []bug{
 	{"forget-traces", "peers remember what a member signed", "ledger/commit/machine.go",
 		[]edit{{"	m.noteCosignature(v)\n	if m.diverged != nil {", "	if m.diverged != nil {"}}, "ledger/node", "TestRolledBackDirectory"},
 	{"sign-below-the-others", "a recovering member signs nothing below its peers' final height", "ledger/commit/machine.go",
-		[]edit{{"if s.Size() < m.cfg.", "if false && s.Size() < m.cfg."}}, "ledger/node", "TestRejoin"},
+		[]edit{{"if s.Size() < m.cfg.", "if false && s.Size() < m.cfg."}}, "ledger/commit", "TestSignFrom"},
 	{"final-by-the-wrong-set", "the old member set makes a handover final", "ledger/commit/machine.go",
 		[]edit{{"		if m.cosignatures.tally(size, e.now) < e.now.quorum ||", "		if m.cosignatures.tally(size, e.next) < e.next.quorum ||"}}, "ledger/commit", "TestHandover"},
 	{"sign-above-a-handover", "no member signs above a handover that is not final", "ledger/commit/electors.go",

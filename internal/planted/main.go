@@ -172,6 +172,7 @@ func (b *bug) changed(root string) ([]byte, error) {
 func firstFailure(cmd *exec.Cmd) (string, error) {
 	out, err := cmd.Output()
 	ran, built := 0, ""
+	var printed strings.Builder
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var e struct{ Action, Test, Output string }
 		if err := d.Decode(&e); err != nil {
@@ -182,6 +183,8 @@ func firstFailure(cmd *exec.Cmd) (string, error) {
 			built += e.Output
 		case e.Action == "build-fail":
 			return "", fmt.Errorf("it does not compile: %s", strings.TrimSpace(built))
+		case e.Action == "output":
+			printed.WriteString(e.Output)
 		case e.Test == "":
 		case e.Action == "fail":
 			return "caught by " + e.Test, nil
@@ -191,7 +194,7 @@ func firstFailure(cmd *exec.Cmd) (string, error) {
 	}
 	if err != nil {
 		// A panic or a deadlock ends the process before it reports which test failed.
-		return "", fmt.Errorf("go test failed without reporting a failed test: %w", err)
+		return "", fmt.Errorf("go test failed without reporting a failed test: %w\n%s", err, &printed)
 	}
 	if ran == 0 {
 		return "", errors.New("no test has this name")

@@ -40,7 +40,9 @@ func TestMemberStartsInEmptyLog(t *testing.T) {
 		done <- err
 	}()
 	c.awaitLog(1, c.except(away)...)
+	c.BlockExchangeWith(away, true) // Otherwise a peer might send the opening before the member needs it.
 	c.Start(away)
+	c.BlockExchangeWith(away, false)
 	still.Store(false)
 	if err := <-done; err != nil {
 		t.Fatal(err)

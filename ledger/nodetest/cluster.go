@@ -289,7 +289,11 @@ func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.R
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()
 	for {
-		res, err := c.Node(name).Submit(ctx, raw)
+		n := c.Node(name)
+		if n == nil { // A test that fails stops its members while its goroutines may still submit.
+			return ledger.Result{}, fmt.Errorf("%s is stopped", name)
+		}
+		res, err := n.Submit(ctx, raw)
 		if !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) {
 			return res, err
 		}
