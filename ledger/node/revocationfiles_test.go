@@ -24,6 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 // isPending reports whether a certificate has a pending revocation at the node.
@@ -321,13 +322,14 @@ func TestPendingRevocationWriteFails(t *testing.T) {
 
 // TestPendingRevocationByNonFinalKey checks that a revocation stays pending across a restart if its signer was
 // registered in a block that is not yet final. The restarted node has only the final state, in which the key is
-// unknown.
+// unknown. It may learn of a leader before the orderer delivers that block again.
 func TestPendingRevocationByNonFinalKey(t *testing.T) {
 	testtier.SkipShort(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 16, 4), t: t, ctx: ctx}
+	c.Withheld = time.Hour
 	c.Start(c.Names()...)
 	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	c.WaitForSameHeight(ctx)
@@ -357,11 +359,35 @@ func TestPendingRevocationByNonFinalKey(t *testing.T) {
 		}
 	}
 	c.Stop(leader)
-	c.Start(leader)
+	c.Configure = func(_ string, cfg *node.Config) {
+		cfg.WithOrders(func(app order.App) order.App { return undelivered{app, ctx} })
+	}
+	if err := c.TryStart(ctx, leader); err != nil {
+		t.Fatal(err)
+	}
+	for known := false; !known; <-pause.C {
+		h, err := c.Node(leader).Health(ctx)
+		if err != nil || ctx.Err() != nil {
+			t.Fatalf("the member never learned of a leader: %v", err)
+		}
+		known = h.Orderer.Leader != ""
+	}
+	c.SetClock(leader, 3*time.Second) // The revocation is now due for another check.
 	if err := c.Node(leader).RetryPending(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if !isPending(t, c.Node(leader), index) {
 		t.Error("the revocation is no longer pending")
 	}
+}
+
+// undelivered holds back every block from a node until the test ends.
+type undelivered struct {
+	order.App
+	test context.Context
+}
+
+func (u undelivered) Deliver(ctx context.Context, o order.Ordered) (order.Members, error) {
+	<-u.test.Done()
+	return u.App.Deliver(ctx, o)
 }

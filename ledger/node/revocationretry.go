@@ -233,10 +233,11 @@ func allRefused(tx *ledger.Parsed, verdicts []ledger.Verdict) (refused bool, why
 // signer has lost the right to submit it. It runs on the loop.
 //
 // The executed and the final state must agree, because either may be about to change. Time-based refusals do not count,
-// because clocks differ. Nothing counts while there is no leader: after a restart, the block that granted the right may
-// exist only in the orderer's log.
+// because clocks differ. After a restart, the block that granted the right may exist only in the orderer's log, and the
+// node may learn of a leader before it executes that block again. So nothing counts while there is no leader, and a
+// revocation from before the restart is kept until the leader has led for a while.
 func (n *Node) checkAuthorityLost(x *pendingRevocation) *reason.Error {
-	if n.leaderTime.leader == "" {
+	if leader := n.leaderTime.leader; leader == "" || x.restored && n.leaderTime.total[leader] < n.cfg.Withheld/2 {
 		return nil
 	}
 	tx, err := ledger.ParseSubmission(x.raw, ledger.ForLedger)

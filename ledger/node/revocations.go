@@ -46,6 +46,7 @@ type pendingRevocation struct {
 	sent      time.Time // when it was last sent to the other members
 	checkedAt uint64    // final height at its last recheck; owned by the loop
 	visible   bool      // its file is durable, so readers may see it
+	restored  bool      // it was read from its file when the node started
 
 	ready   time.Time                // since when the ledger would accept it
 	led     map[string]time.Duration // leaderTime.total at the time ready; nil after a restart
