@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -12,7 +13,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -200,13 +203,24 @@ func TestLeaderWithWrongClock(t *testing.T) {
 	}
 }
 
+// alwaysFit keeps a member leading although its clock is wrong. An honest member would give up the leadership.
+type alwaysFit struct{ order.App }
+
+func (alwaysFit) Fit(context.Context) error { return nil }
+
 // TestBackdatedBlock documents that a leader can backdate a block as far as the previous block. Members accept blocks
 // of any age, because a member that was down receives old ones.
 func TestBackdatedBlock(t *testing.T) {
 	const back = 30 * time.Minute
-	c := newCluster(t, 4, 0)
+	c := newClusterWith(t, 4, func(c *nodetest.Cluster) {
+		pin := c.Configure
+		c.Configure = func(name string, cfg *node.Config) {
+			pin(name, cfg)
+			cfg.WithOrders(func(app order.App) order.App { return alwaysFit{app} })
+		}
+	})
 	c.publish("ca-a", 1)
-	leader, other := c.leader(), ""
+	leader, other := c.pinLeader(), ""
 	for _, name := range c.Running() {
 		if name != leader {
 			c.SetClock(name, back)
