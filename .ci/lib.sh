@@ -4,6 +4,10 @@ cd "$(dirname "$0")/.." || exit
 export CI=true
 export PATH=$PATH:/usr/local/bin:/usr/sbin
 
+# The gate runs "go vet" once. "go test" would analyse every dependency again, and once more for the race detector.
+GOFLAGS="$(go env GOFLAGS) -vet=off"
+export GOFLAGS
+
 # duration formats a number of seconds.
 duration() { printf '%dm%02ds' $(($1 / 60)) $(($1 % 60)); }
 
@@ -27,6 +31,9 @@ step() {
 	summary+=$line$'\n'
 	return $status
 }
+
+# skip NAME REASON records in the summary that a step did not run.
+skip() { summary+=$(printf '%-14s  %s: %s' SKIPPED "$1" "$2")$'\n'; }
 
 # summarise prints every step's result and the total time.
 summarise() { printf '\n=== summary\n%stotal  %7s\n' "$summary" "$(duration $SECONDS)"; }
