@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -16,7 +17,8 @@ const Unlimited = -1
 
 const (
 	burstSeconds = 10      // a client may save up the requests of this many seconds
-	maxClients   = 1 << 16 // idle clients that a listener remembers, at about 120 bytes each
+	maxClients   = 1 << 16 // idle clients that a listener remembers, at about 250 bytes each
+	clientTurns  = 4       // requests of one client that may start in one round of the scheduler
 )
 
 // Limits are the limits of one listener. A client is an IPv4 address or an IPv6 /56, as in package share. A field that
@@ -66,6 +68,8 @@ type limiter struct {
 type usage struct {
 	connections, requests int
 	tokens                share.Bucket
+	waiting               int           // requests in awaitTurn
+	turns                 chan struct{} // semaphore of awaitTurn
 }
 
 // newLimiter returns a limiter with the configured limits, or else the listener's, or else the defaults.
@@ -96,7 +100,7 @@ func (l *limiter) usageOf(ip netip.Addr, now time.Time) *usage {
 	u := l.clients[ip]
 	if u == nil {
 		l.makeRoom()
-		u = &usage{tokens: share.FullBucket(burstSeconds*float64(l.limits.ClientRate), now)}
+		u = &usage{tokens: share.FullBucket(burstSeconds*float64(l.limits.ClientRate), now), turns: make(chan struct{}, clientTurns)}
 		l.clients[ip] = u
 	}
 	return u
@@ -109,7 +113,7 @@ func (l *limiter) makeRoom() {
 		if len(l.clients) < maxClients {
 			return
 		}
-		if u.connections == 0 && u.requests == 0 {
+		if u.connections == 0 && u.requests == 0 && u.waiting == 0 {
 			delete(l.clients, ip)
 		}
 	}
@@ -147,6 +151,38 @@ func (l *limiter) disconnect(u *usage) {
 	if u != nil {
 		u.connections--
 	}
+}
+
+// awaitTurn lets the daemon's other work run before a client's request starts. It reports false at once if ClientRequests
+// requests of that client are waiting already.
+//
+// Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the time.
+// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a request goes to the back of the run
+// queue, and only clientTurns requests of a client may be there at once. That delays nobody while a processor is idle.
+// The turn ends before the handler starts, so a request that waits for the network does not hold up the next one.
+func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
+	if l.limits.ClientRequests == Unlimited {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	u := l.usageOf(ip, now)
+	if u == nil {
+		return true
+	}
+	if reached(u.waiting, l.limits.ClientRequests) {
+		return false
+	}
+	u.waiting++
+	l.mu.Unlock()
+
+	u.turns <- struct{}{}
+	runtime.Gosched()
+	<-u.turns
+
+	l.mu.Lock()
+	u.waiting--
+	return true
 }
 
 // begin counts a request, or returns the name of the limit that refuses it. The caller passes u to end.

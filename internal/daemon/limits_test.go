@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +78,54 @@ func TestRequestsInProgress(t *testing.T) {
 	wantIn(t, scrape(d), `quorate_http_limited_total{limit="client_requests",listener="public"} 1`)
 	close(finish)
 	testkit.Eventually(t, "the client is served again", func() bool { return get("127.0.0.2", url) == "200 " })
+}
+
+// TestBusyClientLeavesTimeForOtherWork counts how often a goroutine gets the only processor while one client sends
+// requests on many connections.
+func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
+	const connections, requests = 200, 10_000
+	d, _ := start(t, Settings{}, echoClient)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for _, path := range []string{"/", "/healthz"} {
+		var answered atomic.Int64
+		for range connections {
+			r := httptest.NewRequest(http.MethodGet, path, nil)
+			go func() {
+				for range requests / connections {
+					d.ports[0].server.Handler.ServeHTTP(httptest.NewRecorder(), r)
+					answered.Add(1)
+				}
+			}()
+		}
+		rounds := 0
+		for ; answered.Load() < requests; rounds++ {
+			runtime.Gosched()
+		}
+		if want := requests / clientTurns / 5; rounds < want {
+			t.Errorf("other work ran %d times during %d requests for %s, want at least %d", rounds, requests, path, want)
+		}
+	}
+}
+
+func TestRequestsThatWaitForATurnAreLimited(t *testing.T) {
+	d, address := start(t, Settings{Limits: Limits{ClientRequests: 1}}, func(http.ResponseWriter, *http.Request) {})
+	l, url := d.ports[0].limiter, "http://"+address
+	u, _ := l.attribute(netip.MustParseAddr("127.0.0.2"), time.Now())
+	for range clientTurns {
+		u.turns <- struct{}{}
+	}
+	first := make(chan string, 1)
+	go func() { first <- get("127.0.0.2", url) }()
+	testkit.Eventually(t, "the first request waits", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return u.waiting == 1
+	})
+	wantIn(t, get("127.0.0.2", url), "429 after 1 ", "client_requests")
+	wantIn(t, get("127.0.0.2", url+"/readyz"), "200 ")
+	wantIn(t, get("127.0.0.3", url), "200 ")
+	<-u.turns
+	wantIn(t, <-first, "200 ")
 }
 
 func TestConnections(t *testing.T) {

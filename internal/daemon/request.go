@@ -47,13 +47,18 @@ func (p *Port) handle(w http.ResponseWriter, r *http.Request, handler http.Handl
 	if client != peer {
 		r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
 	}
-	// Probes are not limited, because a load balancer would take a refusal for a failure.
+	start := time.Now()
+	hadTurn := p.limiter.awaitTurn(client, start)
+	// Probes are never refused, because a load balancer would take a refusal for a failure.
 	if p.cfg.Probes && p.probe(w, r) {
 		return
 	}
-	start, recorder := time.Now(), &statusRecorder{ResponseWriter: w}
-	u, exceeded := p.limiter.begin(client, start)
-	defer p.limiter.end(u)
+	recorder, exceeded := &statusRecorder{ResponseWriter: w}, "client_requests"
+	if hadTurn {
+		var u *usage
+		u, exceeded = p.limiter.begin(client, time.Now())
+		defer p.limiter.end(u)
+	}
 	if exceeded == "" {
 		handler.ServeHTTP(recorder, r)
 	} else {
