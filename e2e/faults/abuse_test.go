@@ -23,7 +23,6 @@ import (
 
 	xocsp "golang.org/x/crypto/ocsp"
 
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -50,7 +49,7 @@ func TestAbuse(t *testing.T) {
 	load.start()
 	load.awaitProgress()
 
-	a := newAbuser(c, "127.0.0.66")
+	a := newAbuser(c)
 	defer a.stop()
 	question := unpublishedOCSPRequest(t)
 	for i, p := range c.members {
@@ -76,21 +75,9 @@ func TestAbuse(t *testing.T) {
 			t.Errorf("%s never rate-limits the abuser's requests for entry bundles", p.name)
 		}
 	}
-	for i := range c.members {
-		a.each(80, func() { a.slowHeader(i) })
-		a.each(300, func() { a.slowBody(i) })
-		a.each(4, func() { a.unreadResponses(i, "/v1/openapi.json", "/v1/main/snapshot") })
-		a.each(2, func() { a.endlessBody(i) })
-		a.each(4, func() { a.garbage(i) })
-		a.each(80, func() { a.silentPeer(i) })
-	}
-	// Only one member gets the CPU-heavy requests, because all members share this machine's processors.
-	a.each(8, func() { a.largestBatches(1, published.der) })
-	a.each(80, func() { a.pipeline(1, 10, server.HealthPrefix) })
-	a.each(100, func() {
-		a.pipeline(1, 50, fmt.Sprintf("/v1/main/status/%d", published.found.LogIndex), fmt.Sprintf("/v1/main/receipts/%d", published.found.LogIndex))
-	})
-	a.each(server.MaxConnections+200, func() { a.idle(0) })
+	a.each(8, func() { a.largestBatches(busyMember, published.der) })
+	stopFlood := a.startFlood(published.found.LogIndex)
+	defer stopFlood()
 	for round := range 5 {
 		load.awaitProgress()
 		for i, p := range c.members {
@@ -99,6 +86,7 @@ func TestAbuse(t *testing.T) {
 			}
 		}
 	}
+	stopFlood()
 	a.stop()
 	for i, p := range c.members {
 		if most := c.peakMemory(i); most > 1<<30 {
@@ -169,7 +157,7 @@ func (c *cluster) probe(ctx context.Context, i int, ocspRequest []byte) error {
 			}
 		}
 		if err != nil || resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode >= 500 {
-			return fmt.Errorf("%s: %s, %v", path, resp.Status, err)
+			return fmt.Errorf("%s: %s, %v: %s", path, resp.Status, err, output)
 		}
 	}
 	return nil
@@ -205,8 +193,8 @@ type abuser struct {
 	opened, cut, refused, answered atomic.Int64
 }
 
-func newAbuser(c *cluster, from string) *abuser {
-	a := &abuser{c: c, dialer: net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 5 * time.Second}}
+func newAbuser(c *cluster) *abuser {
+	a := &abuser{c: c, dialer: net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}, Timeout: 5 * time.Second}}
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.ctx, a.stop = ctx, func() {
 		cancel()
@@ -480,17 +468,7 @@ func (a *abuser) floodOCSP(i int, question []byte, limited func()) {
 }
 
 // silentPeer connects to the peer port and sends nothing.
-func (a *abuser) silentPeer(i int) {
-	cfg, err := server.ReadConfig(a.c.members[i].config)
-	if err != nil {
-		a.c.t.Error(err)
-		return
-	}
-	a.with(cfg.ListenPeers, awaitClose)
-}
-
-// idle connects to the client port and sends nothing.
-func (a *abuser) idle(i int) { a.to(i, awaitClose) }
+func (a *abuser) silentPeer(i int) { a.with(a.c.members[i].cfg.ListenPeers, awaitClose) }
 
 // awaitClose waits until the other side closes the connection.
 func awaitClose(conn net.Conn) error {

@@ -8,4 +8,9 @@ import (
 	"github.com/quorate-pki/quorate/e2e/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
+func TestMain(m *testing.M) {
+	if plan := os.Getenv(floodVariable); plan != "" {
+		os.Exit(floodMain(plan))
+	}
+	os.Exit(harness.Main(m, "quorate"))
+}
