@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
 // TestFullDisk checks that a member whose disk fills up exits with the cause, while the others continue. Once it has
@@ -57,6 +58,39 @@ func TestFullDisk(t *testing.T) {
 		c.ready(victim)
 		load.awaitProgress()
 	}
+	load.stop()
+	load.check()
+	c.stopAndCheck()
+}
+
+// TestFullIndexDisk checks that a member also reports a full disk if the index is the first to notice. Its database
+// panics then. TestFullDisk reaches that case only by chance.
+func TestFullIndexDisk(t *testing.T) {
+	testtier.Soak(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
+	defer cancel()
+	c := newCluster(t, ctx, 4)
+	const victim = 1
+	c.startAll()
+	c.kill(victim)
+	disk := filepath.Join(c.members[victim].cfg.Data, layout.Index)
+	mountSmallDisk(t, disk)
+	c.start(victim)
+	c.ready(victim)
+	fill(t, disk, 0)
+	load := newWorkload(c)
+	load.start()
+	code := c.awaitExit(victim)
+	output := c.members[victim].cmd.Stderr.(*tail).String()
+	if code == 0 || code == 2 || !strings.Contains(output, syscall.ENOSPC.Error()) {
+		t.Errorf("exit %d\n%s", code, output)
+	}
+	if err := os.Remove(filepath.Join(disk, ballast)); err != nil {
+		t.Fatal(err)
+	}
+	c.start(victim)
+	c.ready(victim)
+	load.awaitProgress()
 	load.stop()
 	load.check()
 	c.stopAndCheck()

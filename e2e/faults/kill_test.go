@@ -2,6 +2,7 @@ package faults
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -363,13 +364,20 @@ func (c *cluster) stopAndCheck() {
 	}
 }
 
-// A tail keeps the last 4 KiB that were written to it.
-type tail struct{ data []byte }
+// A tail keeps the last 4 KiB of a member's log. If the member crashes, it also keeps all that follows, because the
+// stacks of the goroutines would otherwise push out the cause.
+type tail struct {
+	data    []byte
+	crashed bool
+}
 
 // Write implements io.Writer.
 func (t *tail) Write(p []byte) (int, error) {
 	t.data = append(t.data, p...)
-	t.data = t.data[max(0, len(t.data)-4096):]
+	t.crashed = t.crashed || bytes.Contains(t.data, []byte("\ngoroutine "))
+	if !t.crashed {
+		t.data = t.data[max(0, len(t.data)-4096):]
+	}
 	return len(p), nil
 }
 
