@@ -16,9 +16,10 @@ import (
 const Unlimited = -1
 
 const (
-	burstSeconds = 10      // a client may save up the requests of this many seconds
-	maxClients   = 1 << 16 // idle clients that a listener remembers, at about 250 bytes each
-	clientTurns  = 4       // requests of one client that may start in one round of the scheduler
+	burstSeconds   = 10      // a client may save up the requests of this many seconds
+	maxClients     = 1 << 16 // idle clients that a listener remembers, at about 250 bytes each
+	clientTurns    = 4       // requests or reads of one client that may proceed in one round of the scheduler
+	fewConnections = 16      // open connections that a client may have before its reads take turns
 )
 
 // Limits are the limits of one listener. A client is an IPv4 address or an IPv6 /56, as in package share. A field that
@@ -69,7 +70,14 @@ type usage struct {
 	connections, requests int
 	tokens                share.Bucket
 	waiting               int           // requests in awaitTurn
-	turns                 chan struct{} // semaphore of awaitTurn
+	turns                 chan struct{} // semaphore of takeTurn
+}
+
+// takeTurn moves the caller to the back of the run queue, where at most clientTurns goroutines of the client wait at once.
+func (u *usage) takeTurn() {
+	u.turns <- struct{}{}
+	runtime.Gosched()
+	<-u.turns
 }
 
 // newLimiter returns a limiter with the configured limits, or else the listener's, or else the defaults.
@@ -175,14 +183,25 @@ func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	}
 	u.waiting++
 	l.mu.Unlock()
-
-	u.turns <- struct{}{}
-	runtime.Gosched()
-	<-u.turns
-
+	u.takeTurn()
 	l.mu.Lock()
 	u.waiting--
 	return true
+}
+
+// awaitReadTurn lets the daemon's other work run before it processes bytes from a client that has many connections. This
+// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read takes a turn, because
+// the client decides which read completes a costly message. The limit on connections bounds the reads that wait.
+func (l *limiter) awaitReadTurn(u *usage) {
+	if u == nil || l.limits.ClientRequests == Unlimited {
+		return
+	}
+	l.mu.Lock()
+	many := u.connections > fewConnections
+	l.mu.Unlock()
+	if many {
+		u.takeTurn()
+	}
 }
 
 // begin counts a request, or returns the name of the limit that refuses it. The caller passes u to end.

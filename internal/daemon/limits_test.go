@@ -107,6 +107,49 @@ func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
 	}
 }
 
+// A floodConn is a connection from 192.0.2.1 that always has bytes to read.
+type floodConn struct{ net.Conn }
+
+func (floodConn) Read(b []byte) (int, error) { return len(b), nil }
+func (floodConn) RemoteAddr() net.Addr       { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
+
+// TestBusyConnectionsLeaveTimeForOtherWork counts how often a goroutine gets the only processor while one client sends
+// bytes that never become a request, as it does in a flood of TLS handshakes.
+func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
+	const reads = 40_000
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for name, c := range map[string]struct {
+		limits      Limits
+		connections int
+		wantTurns   bool
+	}{
+		"many connections": {Limits{}, 200, true},
+		"few connections":  {Limits{}, fewConnections, false},
+		"an exempt client": {Limits{Exempt: []string{"192.0.2.1"}}, 200, false},
+		"no limit":         {ForOneClient(), 200, false},
+	} {
+		port := &Port{limiter: newLimiter(c.limits, Limits{})}
+		var finished atomic.Int64
+		for range c.connections {
+			flood := &conn{Conn: floodConn{}, port: port}
+			flood.admit()
+			go func() {
+				for range reads / c.connections {
+					flood.Read(make([]byte, 1))
+				}
+				finished.Add(1)
+			}()
+		}
+		rounds := 0
+		for ; finished.Load() < int64(c.connections); rounds++ {
+			runtime.Gosched()
+		}
+		if tookTurns := rounds >= reads/clientTurns/5; tookTurns != c.wantTurns {
+			t.Errorf("%s: other work ran %d times during %d reads, want turns: %t", name, rounds, reads, c.wantTurns)
+		}
+	}
+}
+
 func TestRequestsThatWaitForATurnAreLimited(t *testing.T) {
 	d, address := start(t, Settings{Limits: Limits{ClientRequests: 1}}, func(http.ResponseWriter, *http.Request) {})
 	l, url := d.ports[0].limiter, "http://"+address

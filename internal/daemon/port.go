@@ -220,7 +220,11 @@ func (c *conn) Read(b []byte) (int, error) {
 	if !c.admit() {
 		_ = c.Close() // The client gets no answer, like one that Accept refuses.
 	}
-	return c.Conn.Read(b)
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.port.limiter.awaitReadTurn(c.client)
+	}
+	return n, err
 }
 
 func (c *conn) Close() error {
