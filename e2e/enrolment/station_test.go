@@ -156,8 +156,12 @@ END`)
 			t.Fatalf("a repeated request got %s (%v), want %s", got, err, want)
 		}
 	}
-	s.eventually(`curl -fsS -H "Authorization: Bearer `+token+`" http://`+address+`/v1/status`,
-		`"batched":0,"held":0,"queued":0,"refused":0,"revoke":0`)
+	status := `curl -fsS -H "Authorization: Bearer ` + token + `" http://` + address + `/v1/status`
+	// The long run leaves hundreds of batches to upload, so each part of the backlog gets its own deadline.
+	for left := len(answers) - 500; left > 0; left -= 500 {
+		s.eventually(fmt.Sprintf(`%s | grep -o '"batched":[0-9]*' | awk -F: '{ print $2, $2 <= %d }'`, status, left), ` 1$`)
+	}
+	s.eventually(status, `"batched":0,"held":0,"queued":0,"refused":0,"revoke":0`)
 	s.run("quorate status acme-cells/ACME-0-0-0 acme-cells/ACME-1-7-0")
 	station.stop()
 }
