@@ -17,7 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-const independent = "../testdata/verifier/verify.py"
+const independent = "python/quorate_verify/core.py"
 
 // driver runs versions of the Python verifier on vectors, each until its first wrong result. Its input and output are
 // JSON. It caches only Ed25519 verifications, which take most of the time.
@@ -83,7 +83,7 @@ func source(t *testing.T) string {
 }
 
 // inJavaScript is the path of the independent verifier in JavaScript.
-const inJavaScript = "../testdata/verifier/verify.mjs"
+const inJavaScript = "javascript/verify.mjs"
 
 // jsDriver runs the JavaScript verifier on every vector.
 const jsDriver = `
@@ -103,7 +103,7 @@ console.log(JSON.stringify(wrong));
 // javaScript runs the JavaScript verifier. Outside CI, it skips the test if Node is missing.
 func javaScript(t *testing.T, vectors []vector) [][2]string {
 	t.Helper()
-	if _, err := os.Stat("../testdata/verifier/node_modules/@noble/post-quantum"); err != nil {
+	if _, err := os.Stat("javascript/node_modules/@noble/post-quantum"); err != nil {
 		testtier.Missing(t, "npm's @noble/post-quantum")
 	}
 	return runNode(t, jsDriver, inJavaScript, vectors)

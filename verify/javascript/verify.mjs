@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // An independent verifier of receipts, status proofs and status snapshots. It follows docs/reference/formats/README.md
 // and needs only Node's built-in modules, except that a post-quantum policy needs "npm ci" in this directory. It has its
-// own parsers, but some CDDL rules were ported from verify.py. It does not follow changes of members.
+// own parsers, but some CDDL rules were ported from the one in Python. It does not follow changes of members.
 //
 //   node verify.mjs --policy FILE --receipt FILE [--status FILE] [--max-age SECONDS] [--now SECONDS] [--published-only] CERT
 //
