@@ -1,7 +1,6 @@
 package profile
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -85,7 +84,9 @@ func (p *Profile) extensions(c *Certificate) *reason.Error {
 			return reason.New(reason.ExtensionNotAllowed, "%s", describe(oid))
 		}
 	}
-	if p.NotCA && c.basicConstraints != nil && !bytes.Equal(c.basicConstraints, []byte{tagSequence, 0}) {
+	// DER omits FALSE, which is the default, but some libraries for small devices write it.
+	const omitted, spelledOut = "\x30\x00", "\x30\x03\x01\x01\x00"
+	if s := string(c.basicConstraints); p.NotCA && s != "" && s != omitted && s != spelledOut {
 		return reason.New(reason.BasicConstraintsForm, "%s", describeConstraints(c.basicConstraints))
 	}
 	return nil

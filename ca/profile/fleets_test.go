@@ -89,6 +89,29 @@ func TestFleetsAccepted(t *testing.T) {
 	}
 }
 
+// TestSmallLibrariesAccepted covers the departures from RFC 5280 that a self-issued certificate may have.
+func TestSmallLibrariesAccepted(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	testkit.Check(t, err)
+	for name, change := range map[string]func(*spec){
+		"ECDSA with NULL":             func(s *spec) { s.sigAlg = str("\x30\x0c" + sigECDSA256[2:] + "\x05\x00") },
+		"GeneralizedTime before 2050": func(s *spec) { s.notBefore = tlv(tagGeneralizedTime, str("20270101000000Z")) },
+		"CA:FALSE spelled out": func(s *spec) {
+			s.bc = ext(extBasicConstraints, false, tlv(tagSequence, tlv(tagBoolean, []byte{0})))
+		},
+	} {
+		s := good(t, key, ECDSAWithSHA256)
+		change(s)
+		der := s.build(t)
+		if err := validate(der, Grant{}); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if _, err := x509.ParseCertificate(der); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestFleetIdentities(t *testing.T) {
 	issue := fleet(t)
 	serial := attr(oidSerialNumber, tagPrintableString, "A-1")

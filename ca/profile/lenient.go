@@ -10,12 +10,9 @@ const (
 )
 
 // sigAlg returns the algorithm that the DER of an AlgorithmIdentifier names, or 0 if this kind of certificate must not
-// have it.
+// have it. Every kind may have NULL in place of absent parameters, because Mbed TLS writes that for ECDSA.
 func (c *Certificate) sigAlg(whole []byte) SigAlg {
-	if alg := ParseSigAlg(whole); alg != 0 {
-		return alg
-	}
-	if alg := ParseAnySigAlg(whole); c.lax() || alg == SM2WithSM3 {
+	if alg := parseAnySigAlg(whole, c.lax()); c.lax() || alg < ECDSAWithSHA512 {
 		return alg
 	}
 	return 0
@@ -23,11 +20,14 @@ func (c *Certificate) sigAlg(whole []byte) SigAlg {
 
 // ParseAnySigAlg reads the DER of a signature's AlgorithmIdentifier as leniently as in a certificate that a CA issued.
 // It returns 0 for an unknown one. Absent and NULL parameters mean the same, except for Ed25519 and ML-DSA.
-func ParseAnySigAlg(whole []byte) SigAlg {
+func ParseAnySigAlg(whole []byte) SigAlg { return parseAnySigAlg(whole, true) }
+
+// parseAnySigAlg is ParseAnySigAlg, but requires DER lengths unless lax is set.
+func parseAnySigAlg(whole []byte, lax bool) SigAlg {
 	if alg := ParseSigAlg(whole); alg != 0 {
 		return alg
 	}
-	d := (&der{rest: whole, lax: true}).inside(tagSequence)
+	d := (&der{rest: whole, lax: lax}).inside(tagSequence)
 	oid := d.oid()
 	if oid == oidRSAPSS {
 		return pssAlgorithm(d)

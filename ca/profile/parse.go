@@ -79,7 +79,7 @@ func (c *Certificate) CheckSelfSignature() error {
 	return nil
 }
 
-// Parse parses a self-issued certificate. It requires strict DER and applies the rules that all profiles share. It does
+// Parse parses a self-issued certificate. It requires DER and applies the rules that all profiles share. It does
 // not verify the signature or compare the validity period with the current time. Every error is a *reason.Error. The
 // result aliases raw, which must not change.
 func Parse(raw []byte) (*Certificate, error) { return parse(raw, false) }

@@ -137,10 +137,11 @@ func fieldRefusals() []refusal {
 		{"ECDSA with SHA-512", reason.AlgorithmUnknown, alg("\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x04")},
 		{"PSS", reason.AlgorithmUnknown, alg("\x30\x0b\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a")},
 		{"prefix of a known OID", reason.AlgorithmUnknown, alg("\x30\x04\x06\x02\x2b\x65")},
-		{"ECDSA with NULL", reason.AlgorithmParameters, alg("\x30\x0c\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02\x05\x00")},
+		{"ECDSA with a number", reason.AlgorithmParameters, alg("\x30\x0d" + sigECDSA256[2:] + "\x02\x01\x00")},
+		{"ECDSA with a long NULL", reason.AlgorithmParameters, alg("\x30\x0d" + sigECDSA256[2:] + "\x05\x81\x00")},
 		{"Ed25519 with NULL", reason.AlgorithmParameters, alg("\x30\x07\x06\x03\x2b\x65\x70\x05\x00")},
-		{"RSA without NULL", reason.AlgorithmParameters, alg("\x30\x0b\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0b")},
-		{"outer ECDSA with NULL", reason.AlgorithmParameters, func(s *spec) {
+		{"NULL only outside", reason.AlgorithmMismatch, func(s *spec) {
+			s.sigAlg = str(sigECDSA256)
 			s.outerAlg = str("\x30\x0c\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02\x05\x00")
 		}},
 		{"inside and outside", reason.AlgorithmMismatch, func(s *spec) { s.outerAlg = str(sigECDSA256) }},
@@ -171,8 +172,7 @@ func fieldRefusals() []refusal {
 		{"local", reason.TimeForm, dates(tlv(tagUTCTime, str("2701010000000")), utc(blockClock()))},
 		{"fraction", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("20510101000000.5Z")))},
 		{"fraction of the right length", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("205101010000.0Z")))},
-		{"generalized before 2050", reason.TimeForm, dates(tlv(tagGeneralizedTime, str("20270101000000Z")), utc(blockClock()))},
-		{"generalized in the last second of 2049", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("20491231235959Z")))},
+		{"before 1950", reason.TimeForm, dates(tlv(tagGeneralizedTime, str("19491231235959Z")), utc(blockClock()))},
 		{"month 13", reason.TimeForm, dates(tlv(tagUTCTime, str("271301000000Z")), utc(blockClock()))},
 		{"month 0", reason.TimeForm, dates(tlv(tagUTCTime, str("270001000000Z")), utc(blockClock()))},
 		{"day 0", reason.TimeForm, dates(tlv(tagUTCTime, str("270100000000Z")), utc(blockClock()))},
@@ -274,7 +274,6 @@ func extensionRefusals() []refusal {
 		{"clientAuth twice", reason.ExtendedKeyUsageForm, eku(EKUClientAuth, EKUClientAuth)},
 		{"CA", reason.BasicConstraintsForm, bc(tlv(tagBoolean, []byte{0xff}))},
 		{"CA of length 0", reason.BasicConstraintsForm, bc(tlv(tagBoolean, []byte{0xff}), tlv(tagInteger, []byte{0}))},
-		{"CA:FALSE spelled out", reason.BasicConstraintsForm, bc(tlv(tagBoolean, []byte{0}))},
 		{"pathLen without CA", reason.BasicConstraintsForm, bc(tlv(tagInteger, []byte{0}))},
 
 		{"no SAN", reason.SANMissing, func(s *spec) { s.san = nil }},

@@ -10,8 +10,9 @@ import (
 // seconds since 1970 UTC.
 const Latest int64 = 253402300799
 
-// time reads a Time (RFC 5280 section 4.1.2.5) in seconds since 1970 UTC: UTCTime YYMMDDHHMMSSZ through 2049,
-// GeneralizedTime YYYYMMDDHHMMSSZ from 2050. A lax reader accepts GeneralizedTime for any year.
+// time reads a Time (RFC 5280 section 4.1.2.5) in seconds since 1970 UTC: UTCTime YYMMDDHHMMSSZ or
+// GeneralizedTime YYYYMMDDHHMMSSZ. The RFC reserves the second form for years from 2050, but wolfSSL always writes it.
+// Only a lax reader accepts a year before 1950.
 func (d *der) time() int64 {
 	at := d.at
 	tag, content, _ := d.element()
@@ -38,8 +39,8 @@ func (d *der) time() int64 {
 	switch {
 	case !ok:
 		d.fail(reason.TimeForm, "%q", content)
-	case tag == tagGeneralizedTime && s < "2050" && !d.lax:
-		d.fail(reason.TimeForm, "%q is before 2050 and must be UTCTime", content)
+	case s < "1950" && !d.lax:
+		d.fail(reason.TimeForm, "%q is before 1950", content)
 	}
 	return t
 }
