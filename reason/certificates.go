@@ -55,6 +55,7 @@ const (
 	DNSNameMissing          Code = 164
 	NFTypesMissing          Code = 165
 	NFTypesForm             Code = 166
+	UnreadableByTLS         Code = 167
 )
 
 var certificates = []Reason{
@@ -111,4 +112,6 @@ var certificates = []Reason{
 	{DNSNameMissing, "dns-name-missing", "The profile requires a DNS name."},
 	{NFTypesMissing, "nf-types-missing", "The profile needs the nfTypes extension (RFC 9310)."},
 	{NFTypesForm, "nf-types", "The nfTypes extension must not be critical, and lists types of 1 to 32 characters A-Z 0-9 _ in ascending order, each once."},
+	{UnreadableByTLS, "unreadable-by-tls", "Go's TLS cannot read this certificate, so the device could not use it " +
+		"for EST, SCEP or the gateway's TLS proxy. Pass --allow-unreadable to publish it anyway."},
 }

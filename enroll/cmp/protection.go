@@ -138,7 +138,7 @@ func (m *message) signer() (*x509.Certificate, error) {
 	}
 	kid := m.header.SenderKID
 	for _, raw := range m.ExtraCerts {
-		cert, err := ca.ParseCertificate(raw.FullBytes)
+		cert, err := ca.ParsePublished(raw.FullBytes)
 		if err != nil || !isDirectoryName(m.header.Sender, cert.RawSubject) {
 			continue
 		}
