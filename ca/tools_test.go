@@ -1,3 +1,5 @@
+//go:build e2e
+
 package ca_test
 
 import (
@@ -51,22 +53,34 @@ func TestOpenSSL(t *testing.T) {
 		kind  profile.KeyKind
 		bits  int
 		key   []string // a command that writes key.pem
-		slow  bool
 		grant profile.Grant
 	}{
-		{"P-256 with parameters", profile.P256, 256, []string{"ecparam", "-name", "prime256v1", "-genkey", "-out", "key.pem"}, false, profile.Grant{}},
-		{"P-256 in SEC 1", profile.P256, 256, []string{"ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "key.pem"}, false, profile.Grant{}},
-		{"P-256 in PKCS#8", profile.P256, 256, []string{"genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", "key.pem"}, false, profile.Grant{}},
-		{"P-384", profile.P384, 384, []string{"ecparam", "-name", "secp384r1", "-genkey", "-noout", "-out", "key.pem"}, false, profile.Grant{}},
-		{"Ed25519", profile.Ed25519, 256, []string{"genpkey", "-algorithm", "ed25519", "-out", "key.pem"}, false, profile.Grant{}},
-		{"RSA 3072 in PKCS#8", profile.RSA, 3072, []string{"genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:3072", "-out", "key.pem"}, false, profile.Grant{}},
-		{"RSA 3072 in PKCS#1", profile.RSA, 3072, []string{"genrsa", "-traditional", "-out", "key.pem", "3072"}, true, profile.Grant{}},
-		{"RSA 2048", profile.RSA, 2048, []string{"genrsa", "-out", "key.pem", "2048"}, false, profile.Grant{LegacyRSA2048: true}},
+		{"P-256 with parameters", profile.P256, 256,
+			[]string{"ecparam", "-name", "prime256v1", "-genkey", "-out", "key.pem"},
+			profile.Grant{}},
+		{"P-256 in SEC 1", profile.P256, 256,
+			[]string{"ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "key.pem"},
+			profile.Grant{}},
+		{"P-256 in PKCS#8", profile.P256, 256,
+			[]string{"genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", "key.pem"},
+			profile.Grant{}},
+		{"P-384", profile.P384, 384,
+			[]string{"ecparam", "-name", "secp384r1", "-genkey", "-noout", "-out", "key.pem"},
+			profile.Grant{}},
+		{"Ed25519", profile.Ed25519, 256,
+			[]string{"genpkey", "-algorithm", "ed25519", "-out", "key.pem"},
+			profile.Grant{}},
+		{"RSA 3072 in PKCS#8", profile.RSA, 3072,
+			[]string{"genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:3072", "-out", "key.pem"},
+			profile.Grant{}},
+		{"RSA 3072 in PKCS#1", profile.RSA, 3072,
+			[]string{"genrsa", "-traditional", "-out", "key.pem", "3072"},
+			profile.Grant{}},
+		{"RSA 2048", profile.RSA, 2048,
+			[]string{"genrsa", "-out", "key.pem", "2048"},
+			profile.Grant{LegacyRSA2048: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.slow && testing.Short() {
-				t.Skip("generating this key is slow")
-			}
 			t.Parallel()
 			dir := t.TempDir()
 			testkit.Check(t, os.WriteFile(filepath.Join(dir, "device.cnf"), []byte(config), 0o644))
@@ -163,9 +177,6 @@ func TestCertTool(t *testing.T) {
 		{"RSA", profile.RSA, []string{"--key-type", "rsa", "--bits", "3072"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.kind == profile.RSA && testing.Short() {
-				t.Skip("generating this key is slow")
-			}
 			t.Parallel()
 			dir := t.TempDir()
 			testkit.Check(t, os.WriteFile(filepath.Join(dir, "device.tmpl"), []byte(template), 0o644))

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package verify_test
 
 import (
@@ -149,7 +151,6 @@ func runNode(t *testing.T, script, verifier string, vectors []vector) (wrong [][
 
 // TestIndependentVerifiers checks that the verifiers in other languages give the expected result for every vector.
 func TestIndependentVerifiers(t *testing.T) {
-	testtier.SkipShort(t)
 	all := vectors(t)
 	t.Run("Python", func(t *testing.T) {
 		text := source(t)
@@ -378,7 +379,6 @@ func TestVectorsCoverEveryCheck(t *testing.T) {
 
 // TestVerifiersAgreeOnMutations corrupts vectors at random, and checks that all verifiers give the same result.
 func TestVerifiersAgreeOnMutations(t *testing.T) {
-	testtier.SkipShort(t)
 	rounds := 3000
 	if !testtier.Long() {
 		rounds = 300

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -239,7 +238,6 @@ func smallWorld(t testing.TB, n int) *world {
 
 // TestVectors checks that every vector gives its expected result, and that every reason of the verifier has a vector.
 func TestVectors(t *testing.T) {
-	testtier.SkipShort(t)
 	names, seen := map[string]bool{}, map[string]int{}
 	for _, v := range vectors(t) {
 		if names[v.Name] {

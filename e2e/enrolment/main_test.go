@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package enrolment tests an operator's service from the outside, with the quorate binary and real clients.
 package enrolment
 

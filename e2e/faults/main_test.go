@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package faults runs members as separate processes and subjects them to kills, full disks, network faults and abuse.
 package faults
 

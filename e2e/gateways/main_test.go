@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package gateways runs the recipes of docs/guides/gateway with the quorate binary and Debian's programs. The tests change only
 // the paths, addresses and URLs in those files.
 package gateways

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package login tests the operators' OpenID Connect providers with real clients. Most of the clients' code comes from
 // docs/guides/app/README.md.
 package login

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package monitoring tests the daemons' metrics, the alert rules, and that the daemons keep running for over a year.
 package monitoring
 

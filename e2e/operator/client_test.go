@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package operator tests operator certificates from the real CA against a running consortium.
 package operator
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package packaging tests the files in deploy/.
 package packaging
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -9,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
@@ -47,15 +48,7 @@ var volatileText = regexp.MustCompile(`\d{4}-\d\d-\d\dT[0-9:.]+Z|(?m)^cost .*$`)
 func withoutTimes(out string) string { return volatileText.ReplaceAllString(out, "") }
 
 // skips reports whether run number n is left out of the sample.
-func (v *commandCase) skips(n int) bool {
-	switch short := testing.Short(); {
-	case v.sampled && short:
-		return n%16 != 0
-	case v.sampled, short:
-		return n%4 != 0
-	}
-	return false
-}
+func (v *commandCase) skips(n int) bool { return v.sampled && n%4 != 0 }
 
 // readOnly reports whether the command changes nothing, so that it can run again on the same subject.
 func (v *commandCase) readOnly() bool {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -14,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/cli/govern"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
@@ -150,7 +151,6 @@ func (w *world) channelProofVerifies(dir, out string) bool {
 // TestProxyLiesAboutChannels checks that the commands show a further channel only as the main channel's members created
 // it.
 func TestProxyLiesAboutChannels(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	// Announcing a channel that was never approved must fail, even if the node reports success.
@@ -182,7 +182,6 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 // TestProxyHidesChannel checks that a node cannot hide a revocation on a further channel. The certificate is good on
 // the main channel. The first of two nodes omits the further channel or reports one that does not exist.
 func TestProxyHidesChannel(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	cert, channel := w.published(), filepath.Base(w.runningChannel())

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -12,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -72,7 +73,6 @@ func reportIsShown(w *world, logIndex string) bool {
 // TestProxyLiesAboutMisbehaviour checks that the commands accept only the log's proof that evidence was recorded, and
 // of whom it accuses.
 func TestProxyLiesAboutMisbehaviour(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	other, logIndex := w.newReport(), w.newReport()

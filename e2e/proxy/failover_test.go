@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -18,7 +20,7 @@ func TestFailoverToHonestNode(t *testing.T) {
 	for i, v := range commandCases() {
 		for j, kind := range v.classes {
 			for k, b := range brokenAnswers() {
-				if testing.Short() && !v.sampled && (i+j+k)%6 != 0 || b.name == "huge" && kind != "status" || v.skips(i+j+k) {
+				if b.name == "huge" && kind != "status" || v.skips(i+j+k) {
 					continue
 				}
 				if v.command == "evidence submit" {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -9,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -124,7 +125,6 @@ func rewriteProposal(change func(p *wire.ProposalPage)) func(*answer) {
 // TestProxyLiesAboutProposals checks that a member votes only on the proposal that is in the log, and that the commands
 // accept no vote or decision without its log entry.
 func TestProxyLiesAboutProposals(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	decided := w.newProposal()

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package proxy runs the commands through a proxy that alters what an honest node answers.
 package proxy
 
@@ -319,7 +321,6 @@ func (w *world) get(format string, args ...any) []byte {
 // TestProxyUnaltered checks that every command succeeds through a proxy that alters nothing, and that it sends exactly
 // the classes of requests that the other tests alter.
 func TestProxyUnaltered(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	for _, v := range commandCases() {
@@ -388,7 +389,7 @@ func TestProxyBreaksAnswers(t *testing.T) {
 		subject := v.prepare(w)
 		for j, kind := range v.classes {
 			for k, b := range brokenAnswers() {
-				if b.name == "huge" && (sentHuge[kind] || testing.Short() && kind != "status") || v.skips(i+j+k) {
+				if b.name == "huge" && sentHuge[kind] || v.skips(i+j+k) {
 					continue
 				}
 				sentHuge[kind] = sentHuge[kind] || b.name == "huge"
@@ -435,11 +436,9 @@ func TestProxyFlipsBits(t *testing.T) {
 			if v.command == "status" {
 				positions = 60
 			}
-			switch {
-			case testing.Short():
-			case v.readOnly():
+			if v.readOnly() {
 				positions *= 20
-			default:
+			} else {
 				positions *= 8 // Each run needs transactions to prepare it.
 			}
 			if v.sampled {

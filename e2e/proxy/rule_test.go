@@ -1,3 +1,5 @@
+//go:build e2e
+
 package proxy
 
 import (
@@ -9,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
@@ -65,7 +66,6 @@ func rewriteRecord[T any](change func(key *string, r *T)) func(*answer) {
 // TestProxyLiesAboutRules checks that the commands show and evaluate only a rule that the members approved for that
 // scope.
 func TestProxyLiesAboutRules(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	undecided := w.newProposal()

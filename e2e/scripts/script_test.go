@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package scripts runs the test scripts of testdata/script against the real binaries.
 package scripts
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package slicing
 
 import (
@@ -36,7 +38,6 @@ func create(name string, slice slicing.Slice) string {
 
 // TestAcceptance runs its cases in order on one consortium. Each builds on the links that the earlier ones leave.
 func TestAcceptance(t *testing.T) {
-	testtier.SkipShort(t)
 	s := &story{world: newWorld(t)}
 	for _, c := range []struct {
 		name string

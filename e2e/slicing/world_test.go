@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package slicing tests slice links from the outside, with the quorate binary and real peers.
 package slicing
 

@@ -8,9 +8,6 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -23,58 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/internal/testtier"
 )
-
-// runClient runs a client program that trusts the service's root.
-func (s *service) runClient(program string, args ...string) {
-	s.t.Helper()
-	root := enrolltest.CertificateFile(s.t, s.ca.Root)
-	cmd := exec.CommandContext(s.t.Context(), testtier.Peer(s.t, program), args...)
-	cmd.Env = append(os.Environ(), "REQUESTS_CA_BUNDLE="+root, "LEGO_CA_CERTIFICATES="+root, "no_proxy=127.0.0.1")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		s.t.Fatalf("%s %q: %v\n%s", program, args, err, out)
-	}
-}
-
-// webroot returns a directory whose files answer http-01 challenges.
-func (s *service) webroot() string {
-	dir := s.t.TempDir()
-	s.serveHTTP01(http.FileServer(http.Dir(dir)))
-	return dir
-}
-
-func TestCertbot(t *testing.T) {
-	t.Parallel()
-	s, dir := newService(t), t.TempDir()
-	cred := s.credential(www)
-	common := []string{"-n", "--server", s.url("directory"), "--config-dir", dir, "--work-dir", dir, "--logs-dir", dir}
-	s.runClient("certbot", append(common, "certonly", "--agree-tos", "--register-unsafely-without-email",
-		"--eab-kid", cred.ID, "--eab-hmac-key="+cred.Secret, "--webroot", "-w", s.webroot(), "-d", www, "-d", other)...)
-	chain := filepath.Join(dir, "live", www, "fullchain.pem")
-	cert := s.verify(testkit.Must(os.ReadFile(chain)))
-	if !slices.Equal(cert.DNSNames, []string{www, other}) {
-		t.Errorf("the certificate has the names %q", cert.DNSNames)
-	}
-	s.runClient("certbot", append(common, "revoke", "--cert-path", chain, "--reason", "superseded", "--no-delete-after-revoke")...)
-	if r := s.ca.Record(cert); !r.Revoked || r.CRLReason != 4 {
-		t.Errorf("revoked is %t with the reason %d, want the reason 4", r.Revoked, r.CRLReason)
-	}
-}
-
-func TestLego(t *testing.T) {
-	t.Parallel()
-	s, dir := newService(t), t.TempDir()
-	cred := s.credential(other)
-	common := []string{"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example",
-		"--eab", "--kid", cred.ID, "--hmac=" + cred.Secret, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other}
-	s.runClient("lego", append(common, "run")...)
-	cert := s.verify(testkit.Must(os.ReadFile(filepath.Join(dir, "certificates", www+".crt"))))
-	s.runClient("lego", append(common[:len(common)-2], "revoke")...) // lego takes each -d for a certificate.
-	if !s.ca.Record(cert).Revoked {
-		t.Error("the certificate is not revoked")
-	}
-}
 
 // A solver answers the challenges of acmez.
 type solver struct{ *service }

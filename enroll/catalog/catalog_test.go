@@ -106,7 +106,6 @@ func postgres(t *testing.T) *sql.DB {
 func TestSQLite(t *testing.T) { testCatalog(newFixture(t, storetest.SQLite(t))) }
 
 func TestPostgres(t *testing.T) {
-	testtier.SkipShort(t)
 	testCatalog(newFixture(t, postgres(t)))
 }
 

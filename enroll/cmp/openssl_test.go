@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cmp
 
 import (
@@ -196,5 +198,17 @@ func TestOpenSSLCredential(t *testing.T) {
 				t.Error("rr did not revoke the certificate")
 			}
 		})
+	}
+}
+
+func TestOpenSSLCannotRenewAnotherDevicesCertificate(t *testing.T) {
+	f := newFixture(t)
+	victim := certificateOf(f.send(newIR(f.issuer.AddDevice(enrolltest.Good))))
+	device := f.issuer.AddDevice(enrolltest.Good)
+	own := certificateOf(f.send(newIR(device)))
+	out, err := f.openssl(own, device.Key, "-cmd", "kur", "-oldcert", enrolltest.CertificateFile(t, victim),
+		"-newkey", enrolltest.KeyFile(t, device.Key), "-certout", t.TempDir()+"/op.pem")
+	if err == nil || !strings.Contains(out, "not-own-certificate") || f.issuer.Signed() != 2 {
+		t.Errorf("kur: %v, %d signed\n%s", err, f.issuer.Signed(), out)
 	}
 }

@@ -283,11 +283,6 @@ func TestOtherDevicesCertificate(t *testing.T) {
 	if f.issuer.Record(victim).Revoked || f.issuer.Record(own).Revoked {
 		t.Error("a refused rr revoked a certificate")
 	}
-	out, err := f.openssl(own, device.Key, "-cmd", "kur", "-oldcert", enrolltest.CertificateFile(t, victim),
-		"-newkey", enrolltest.KeyFile(t, device.Key), "-certout", t.TempDir()+"/op.pem")
-	if err == nil || !strings.Contains(out, "not-own-certificate") || f.issuer.Signed() != 2 {
-		t.Errorf("kur: %v, %d signed\n%s", err, f.issuer.Signed(), out)
-	}
 }
 
 func TestAbandonedWhilePolling(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package did_test
 
 import (
@@ -6,13 +8,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
@@ -68,26 +67,5 @@ func TestJavaScriptResolverFollowsAService(t *testing.T) {
 	out, err := exec.Command(node, "testdata/peer/service.js", net.Nodes[0], didURL).CombinedOutput()
 	if want := site.URL + "/files/terms.pdf?v=2\nserved /files/terms.pdf?v=2\n"; err != nil || string(out) != want {
 		t.Errorf("got %q, %v; want %q", out, err, want)
-	}
-}
-
-func TestClientSkipsBadNodes(t *testing.T) {
-	net := devnettest.Start(t, 1)
-	net.Publish(t, "ACME-000001")
-	net.Publish(t, "ACME-000002")
-	id := did.Device("quorate.example", "acme-cells", "ACME-000001")
-	liar := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL, _ = url.Parse(net.Nodes[0] + did.Prefix + "/" + strings.ReplaceAll(id.String(), "01", "02"))
-	}})
-	defer liar.Close()
-	broken := httptest.NewServer(http.NotFoundHandler())
-	defer broken.Close()
-	c := did.Client{Nodes: []string{liar.URL, broken.URL, net.Nodes[0]}, Trust: net.Client.Trust(), Now: time.Now}
-	if result, err := c.Resolve(t.Context(), did.URL{DID: id}); err != nil || result.Document.ID != id.String() {
-		t.Errorf("got %+v, %v", result, err)
-	}
-	c.Nodes = c.Nodes[:2]
-	if _, err := c.Resolve(t.Context(), did.URL{DID: id}); err == nil || !strings.Contains(err.Error(), "did-not-proved") {
-		t.Errorf("without an honest node: %v", err)
 	}
 }

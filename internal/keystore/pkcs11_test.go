@@ -1,4 +1,4 @@
-//go:build cgo && pkcs11
+//go:build cgo && pkcs11 && e2e
 
 package keystore_test
 

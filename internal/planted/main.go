@@ -125,7 +125,8 @@ func (b *bug) try(root string) (string, error) {
 	if strings.HasPrefix(b.pkg, "e2e/") {
 		timeout = "15m" // A script may have to compile a program, which takes minutes with a cold cache.
 	}
-	cmd := exec.Command("go", "test", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json", "-run", b.run, "./"+b.pkg)
+	cmd := exec.Command("go", "test", "-tags=e2e", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json",
+		"-run", b.run, "./"+b.pkg)
 	// GOFLAGS also applies the overlay to binaries that the test builds. QUORATE_LONG enables the soak-only tests.
 	cmd.Env = append(os.Environ(), "QUORATE_LONG=1", "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
 	return firstFailure(cmd)

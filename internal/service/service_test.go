@@ -1,15 +1,18 @@
 package service_test
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
+	"encoding/pem"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -26,7 +29,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/internal/trustpolicy"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -186,9 +188,7 @@ func TestService(t *testing.T) {
 	t.Run("a flood, and a certificate from another CA", func(t *testing.T) {
 		cfg := *op.Config
 		cfg.Limits.ClientRate, cfg.TLS = 1, &daemon.TLSFiles{Certificate: "public.pem", Key: "public.key"}
-		openssl := exec.Command(testtier.Peer(t, "openssl"), "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=public",
-			"-addext", "subjectAltName=DNS:login.example", "-out", cfg.Path("public.pem"), "-keyout", cfg.Path("public.key"))
-		testkit.Check(t, openssl.Run())
+		writePublicCertificate(t, cfg.Path("public.pem"), cfg.Path("public.key"))
 		s, err := service.Start(t.Context(), &cfg, daemon.Options{})
 		testkit.Check(t, err)
 		defer func() { testkit.Check(t, s.Stop()) }()
@@ -221,4 +221,18 @@ func fetch(t *testing.T, client *http.Client, method, url string) (int, string) 
 	body, err := io.ReadAll(resp.Body)
 	testkit.Check(t, err)
 	return resp.StatusCode, string(body)
+}
+
+// writePublicCertificate writes a self-signed certificate for login.example, and its key.
+func writePublicCertificate(t *testing.T, certificateFile, keyFile string) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "public"}, DNSNames: []string{"login.example"},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 1, 0)}
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
+	for file, block := range map[string]*pem.Block{
+		certificateFile: {Type: "CERTIFICATE", Bytes: der},
+		keyFile:         {Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key))},
+	} {
+		testkit.Check(t, os.WriteFile(file, pem.EncodeToMemory(block), 0o600))
+	}
 }

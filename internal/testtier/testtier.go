@@ -1,7 +1,7 @@
 // Package testtier sorts tests into two tiers and finds the programs that tests run as peers.
 //
-// The gate is what "go test ./..." runs. The soak adds the slow and the timing-sensitive tests, and runs when the
-// environment has QUORATE_LONG=1. See docs/testing.md.
+// The gate is what "go test -tags e2e ./..." runs. The soak adds the slow and the timing-sensitive tests, and runs when
+// the environment has QUORATE_LONG=1. See docs/testing.md.
 package testtier
 
 import (
@@ -16,7 +16,7 @@ import (
 func Soaking() bool { return os.Getenv("QUORATE_LONG") == "1" }
 
 // Long reports whether a test should run at full size: every crash step, every bit, all schedules. That is the case
-// in the soak, unless -short is given. Otherwise a test runs a sample.
+// in the soak, except for the race detector and the planted bugs, which pass -short. Otherwise a test runs a sample.
 func Long() bool { return Soaking() && !testing.Short() }
 
 // Soak skips the test unless the soak tests are enabled.
@@ -24,15 +24,6 @@ func Soak(t testing.TB) {
 	t.Helper()
 	if !Soaking() {
 		t.Skip("soak test: set QUORATE_LONG=1 to run it")
-	}
-}
-
-// SkipShort skips a gate test that takes seconds when -short is given. In the soak it never skips, so that the race
-// detector and the planted bugs, which use -short for the smaller sizes, see every test.
-func SkipShort(t testing.TB) {
-	t.Helper()
-	if testing.Short() && !Soaking() {
-		t.Skip("takes seconds: run without -short")
 	}
 }
 

@@ -20,7 +20,6 @@ import (
 	xtlog "golang.org/x/mod/sumdb/tlog"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -139,7 +138,6 @@ func (s *testNode) get(t *testing.T, path string) []byte {
 
 // TestClientImplementsReader runs the Reader oracle over HTTP, to check that the client behaves like the node.
 func TestClientImplementsReader(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 700)
 	if err := s.oracle.Check(t.Context(), remote{s.client(t)}); err != nil {
 		t.Error(err)

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -61,7 +60,6 @@ func (s *testNode) post(t *testing.T, path string, body []byte) []byte {
 // TestBatchStatuses requests thousands of proved statuses at once. Neighbouring entries share a proof, and an entry
 // that needs a cause gets its own.
 func TestBatchStatuses(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 2500)
 	indexes := s.published()
 	s.suspend(t, "ACME-7", indexes[7])

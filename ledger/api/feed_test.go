@@ -153,7 +153,6 @@ func TestEventStream(t *testing.T) {
 
 // TestFollower checks that the client follows the log over pages of any size, and ends with the log's root.
 func TestFollower(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 700)
 	web := s.withConfig(t, api.Config{}, nil)
 	c, err := client.New(client.Config{Nodes: []string{web.URL}, Policy: s.c.Policy()})
@@ -196,7 +195,6 @@ func TestFollower(t *testing.T) {
 
 // TestFollowerRejectsTampering edits pages, and checks that the follower returns none of their entries.
 func TestFollowerRejectsTampering(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 300)
 	get := func(path string) (page wire.Events) {
 		if err := json.Unmarshal(s.get(t, path), &page); err != nil {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -176,7 +175,6 @@ func TestHistory(t *testing.T) {
 
 // TestHistoryRejectsTampering edits histories, and checks that the client rejects unproved or omitted events.
 func TestHistoryRejectsTampering(t *testing.T) {
-	testtier.SkipShort(t)
 	l := newLifecycleNode(t)
 	l.all()
 	cut := func(events []wire.Proved, i int) []wire.Proved { return slices.Delete(slices.Clone(events), i, i+1) }

@@ -20,7 +20,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -127,7 +126,6 @@ func TestLookupFromDishonestNodes(t *testing.T) {
 // TestLookupNeedsEnoughMembers checks that two of four members must sign an absence, each with its own key, and that
 // one proof outweighs them.
 func TestLookupNeedsEnoughMembers(t *testing.T) {
-	testtier.SkipShort(t)
 	c := nodetest.NewCluster(t, 7, 4)
 	c.Start(c.Names()...)
 	never, der := c.C.Device("ACME-never", "acme-cells.example", 0), c.C.Device("ACME-1", "acme-cells.example", 0)
@@ -190,7 +188,6 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 // TestLookupSkipsHangingNode checks that a hanging node does not delay another's answer, and that the client waits for
 // it if the others are not enough.
 func TestLookupSkipsHangingNode(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 1)
 	ders := [][]byte{s.oracle.Acked[0].DERs[0], s.c.Device("ACME-never", "acme-cells.example", 0)}
 	slow, answers := hanging(t, s.server.URL)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -36,7 +35,6 @@ func TestSnapshot(t *testing.T) {
 // TestSnapshotSkipsHangingNode checks that a hanging node does not delay another's snapshot, and that the client waits
 // if all nodes hang.
 func TestSnapshotSkipsHangingNode(t *testing.T) {
-	testtier.SkipShort(t)
 	s := serve(t, 1)
 	slow, answers := hanging(t, s.server.URL)
 	pull := func(patience time.Duration, nodes ...string) {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/audit"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -17,7 +16,6 @@ import (
 // TestManyAlarms checks that thousands of violations do not fill the auditor's disk, and that the dropped alarms are
 // counted.
 func TestManyAlarms(t *testing.T) {
-	testtier.SkipShort(t)
 	w := newWorld(t)
 	var bodies [][]byte
 	for i := range 300 {

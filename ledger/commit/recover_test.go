@@ -36,7 +36,6 @@ func TestRecoverFew(t *testing.T) {
 // TestRecoverWithLoneSeal runs schedules in which a member seals a log alone, and later becomes necessary for the
 // quorum.
 func TestRecoverWithLoneSeal(t *testing.T) {
-	testtier.SkipShort(t)
 	for seed, few := range map[uint64]bool{49: false, 60: true, 1076: true, 1211: true, 2217: true, 3131: true, 3278: true} {
 		if err := runRecovery(seed, scenario{changesMembers: true, few: few}, stats{}, nil); err != nil {
 			t.Errorf("%d: %v", seed, err)
@@ -72,7 +71,6 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 
 // TestRecoverRegressions runs schedules that once found a bug.
 func TestRecoverRegressions(t *testing.T) {
-	testtier.SkipShort(t)
 	for seed, found := range map[uint64]string{
 		1795860229614108850: "a member forgot its votes when its orderer delivered a different chain after a crash",
 		1795860183317471337: "after a crash, the orderer redelivered an abandoned branch, and the member accused honest peers",

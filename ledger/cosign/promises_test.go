@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -241,7 +240,6 @@ func TestCrashInPromise(t *testing.T) {
 
 // TestDamagedSector checks that the memory loses nothing if any one byte or sector is damaged.
 func TestDamagedSector(t *testing.T) {
-	testtier.SkipShort(t)
 	fs := mem(t)
 	s, err := openBlock(fs, true)
 	if err != nil {

@@ -235,7 +235,6 @@ func (d dir) flips(t *testing.T, name string, data []byte, sample int, verify fu
 
 // TestFlippedBit checks that one flipped bit in any file outside the index is detected, and that the file is named.
 func TestFlippedBit(t *testing.T) {
-	testtier.SkipShort(t)
 	d := build(t)
 	kinds := map[string]bool{}
 	for name, data := range contents(t, d.fs, "node") {

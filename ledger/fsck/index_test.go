@@ -24,7 +24,6 @@ import (
 // TestFlippedIndexBit checks that a flipped bit in one of Pebble's files is detected and named if it changes a record.
 // If nothing is reported, all records must have been compared.
 func TestFlippedIndexBit(t *testing.T) {
-	testtier.SkipShort(t)
 	d := build(t)
 	_, clean := d.check(t, false)
 	manifest := d.manifest(t)
@@ -71,7 +70,6 @@ func (d dir) manifest(t *testing.T) string {
 // TestFlippedTrailerBit checks that fsck verifies the whole trailer of a log. Pebble reads only the next log's number
 // from it.
 func TestFlippedTrailerBit(t *testing.T) {
-	testtier.SkipShort(t)
 	d := build(t)
 	logs := 0
 	for name, data := range contents(t, d.fs, "node/index") {
@@ -183,7 +181,6 @@ var kindNames = map[ledger.RecordKind]string{'k': "key", 'd': "device", 'i': "Ce
 
 // TestRecords checks that a changed bit, a deletion and an addition are reported for every kind of record.
 func TestRecords(t *testing.T) {
-	testtier.SkipShort(t)
 	d := build(t)
 	seen := map[byte]bool{}
 	all := d.records(t)

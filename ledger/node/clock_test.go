@@ -9,7 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
@@ -73,7 +72,6 @@ func TestClockSetBack(t *testing.T) {
 // TestRestartBeforeFirstSignature checks that a genesis member can restart if it has stored final blocks but, because
 // of a slow clock, has never signed.
 func TestRestartBeforeFirstSignature(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewCluster(t, 31, 4), t: t, ctx: testContext(t)}
 	c.oracle = &nodetest.Oracle{C: c.C}

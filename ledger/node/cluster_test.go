@@ -131,7 +131,6 @@ func TestCluster(t *testing.T) {
 // TestCatchUp checks that a member fetches entries from its peers if the orderer's log no longer reaches back far
 // enough, and then answers submissions.
 func TestCatchUp(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newCluster(t, 4, 8)
 	c.publish("ca-a", 2)
 	c.Stop("ca-d")
@@ -335,7 +334,6 @@ func (c *cluster) awaitCosignature(at, name string) {
 // TestRolledBackDirectory checks that a member refuses to start from a directory that is older than its last
 // cosignature, and can recover once that directory is wiped.
 func TestRolledBackDirectory(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Stop("ca-d")

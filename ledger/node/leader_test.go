@@ -125,7 +125,6 @@ func TestLeadershipMoves(t *testing.T) {
 // TestLeaderDiverges checks that a leader stops signing, accepting transactions and leading when it sees its own key on
 // a different tree. The others continue, and its orderer stores no further blocks.
 func TestLeaderDiverges(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)

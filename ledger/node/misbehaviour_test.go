@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -85,7 +84,6 @@ func (c *cluster) awaitReport(at string) ledger.MisbehaviourRecord {
 // TestClusterSuspendsItsLeader checks that the members can suspend a leader that is proved to have signed two headers.
 // Another member then leads, and the suspended member's cosignatures still count.
 func TestClusterSuspendsItsLeader(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	c := startGovernedCluster(t, 31)
 	c.publish("ca-a", 1)
@@ -132,7 +130,6 @@ func TestClusterSuspendsItsLeader(t *testing.T) {
 // TestOwnEvidenceIsReported checks that a node reports a member that has cosigned both the log and a different tree of
 // the same size.
 func TestOwnEvidenceIsReported(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	c := startGovernedCluster(t, 32)
 	c.publish("ca-a", 2)

@@ -18,7 +18,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -324,7 +323,6 @@ func TestPendingRevocationWriteFails(t *testing.T) {
 // registered in a block that is not yet final. The restarted node has only the final state, in which the key is
 // unknown. It may learn of a leader before the orderer delivers that block again.
 func TestPendingRevocationByNonFinalKey(t *testing.T) {
-	testtier.SkipShort(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)

@@ -23,7 +23,6 @@ import (
 // others do not seal the log on a busy machine.
 func newSealedAlone(t *testing.T, seed uint64) *cluster {
 	t.Helper()
-	testtier.SkipShort(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewCluster(t, seed, 4), t: t, ctx: testContext(t)}
 	c.oracle = &nodetest.Oracle{C: c.C, Trust: anyLog{c.C.Set}}

@@ -226,6 +226,9 @@ func (r *Raft) start() error {
 	r.mu.Lock()
 	r.raft = engine
 	r.mu.Unlock()
+	if !known && slices.Index(r.cfg.Members, r.cfg.Self) == 0 {
+		r.leading.Go(r.startFirstElection)
+	}
 	return nil
 }
 

@@ -418,7 +418,6 @@ func TestRaftThree(t *testing.T) {
 // TestRaftRejectedLeaderStepsDown checks that a leader steps down if the others reject its blocks, and that another
 // leader orders its transactions.
 func TestRaftRejectedLeaderStepsDown(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 0)
 	c.start(c.names...)
 	c.order("ca-a")
@@ -547,7 +546,6 @@ func TestRaftCloseFailed(t *testing.T) {
 // TestRaftFetch checks that a member fetches final blocks from its peers if the Raft log no longer reaches back far
 // enough.
 func TestRaftFetch(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 4)
 	c.start(c.names...)
 	c.order("ca-a")

@@ -34,6 +34,22 @@ func (r *Raft) watch() {
 	}
 }
 
+// startFirstElection makes this member a candidate in a new log, which has no leader to wait for. If that election
+// fails, the next one starts after the usual timeout.
+func (r *Raft) startFirstElection() {
+	const bootstrapTerm = 1
+	if r.transport.mute.Load() || r.fit() != nil || r.term() > bootstrapTerm {
+		return
+	}
+	self := []byte(r.cfg.Self)
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
+	select {
+	case r.transport.in <- raft.RPC{
+		Command: &raft.TimeoutNowRequest{RPCHeader: header}, RespChan: make(chan raft.RPCResponse, 1)}:
+	case <-r.ctx.Done():
+	}
+}
+
 // monitorFitness keeps this member from leading while App.Fit returns an error. The member still votes and stores
 // entries.
 func (r *Raft) monitorFitness() {

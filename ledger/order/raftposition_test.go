@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
@@ -62,7 +61,6 @@ func (c *raftCluster) initialConfiguration() []byte {
 // TestRaftSnapshotPositionIsConfirmed sends a lagging member snapshots with a false position or missing blocks. It must
 // reject them all and keep working. It must install a genuine snapshot once, and never move back to it.
 func TestRaftSnapshotPositionIsConfirmed(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 0)
 	for _, n := range c.names {
 		c.apps[n].Lag = 2
@@ -237,7 +235,6 @@ func TestRaftOutgoingVotes(t *testing.T) {
 // TestRaftOutgoingDisagreement checks that members elect a leader even if they exclude each other, because they saw
 // different leaders when the log was sealed.
 func TestRaftOutgoingDisagreement(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 0)
 	c.outgoing = []string{"ca-b"}
 	c.start("ca-a")

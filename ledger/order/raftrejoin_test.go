@@ -10,13 +10,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 // TestRaftRejoin checks that a member that has lost its log does not vote until it has recovered it.
 func TestRaftRejoin(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 0)
 	c.start(c.names...)
 	c.order("ca-a")
@@ -54,7 +52,6 @@ func TestRaftRejoin(t *testing.T) {
 // TestRaftRejoinIdle checks that a member recovers its log and votes again if the whole log is in a snapshot and no new
 // entry arrives.
 func TestRaftRejoinIdle(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 4)
 	c.start(c.names...)
 	leader := c.leader()

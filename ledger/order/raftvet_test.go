@@ -209,7 +209,6 @@ func (c *raftCluster) respondAs(name string, term func() uint64) {
 
 // TestRaftIgnoresMaximumTermInResponses checks that a response with the maximum term does not change a member's term.
 func TestRaftIgnoresMaximumTermInResponses(t *testing.T) {
-	testtier.SkipShort(t)
 	c := newRaftCluster(t, 0)
 	for _, name := range []string{"ca-b", "ca-c"} {
 		c.respondAs(name, func() uint64 { return 1<<64 - 1 })
@@ -322,7 +321,6 @@ func TestRaftOversizedResponse(t *testing.T) {
 
 // TestRaftLongMessage checks that a member stops reading a message that is longer than any valid one.
 func TestRaftLongMessage(t *testing.T) {
-	testtier.SkipShort(t)
 	// An AppendEntries request with one field of 4 GiB.
 	sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff", make([]byte, 1<<20), 256<<20)
 	if err == nil || errors.Is(err, net.ErrClosed) {

@@ -65,7 +65,6 @@ const variedSeed = 1
 // TestRandomHistoryCoverage checks that the generator of random histories reaches all the cases that matter, for one
 // seed.
 func TestRandomHistoryCoverage(t *testing.T) {
-	testtier.SkipShort(t)
 	equality(t, variedSeed, 1000, checkCoverage)
 }
 

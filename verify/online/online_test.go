@@ -316,7 +316,6 @@ func TestSlowNodeMayStillAnswer(t *testing.T) {
 // change, and so does TLS that uses it, but a policy alone does not. If a node hides the change, the client asks the
 // next one.
 func TestClientFollowsMemberChanges(t *testing.T) {
-	testtier.SkipShort(t)
 	s := newSite()
 	defer s.stop()
 	policy := s.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix())

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ocsp"
@@ -16,7 +15,6 @@ import (
 // TestPendingRevocationNeedsAgreement checks the case that one of four members lies. Its report of a pending revocation
 // is overruled if two others deny it, but one denial alone cannot hide a pending revocation.
 func TestPendingRevocationNeedsAgreement(t *testing.T) {
-	testtier.SkipShort(t)
 	c := nodetest.NewCluster(t, 34, 4)
 	c.Start(c.Names()...)
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)
