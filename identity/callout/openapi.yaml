@@ -70,6 +70,7 @@ components:
           enum: [onboarding.link, login.request, key.added, key.removed, key.removal-scheduled, person.ported]
           description: |
             - onboarding.link has url and language. Send the link to the number, by SMS for example. It is a secret.
+              Only a subscriber who has never had a key gets one.
             - login.request has kind, app_origin and app_name. Wake your phone app. If it also has url, send that link:
               the person can approve there with a passkey.
             - key.added and key.removed have did, key_id and key_kind. Tell the person, through a channel that a thief of

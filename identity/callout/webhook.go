@@ -148,8 +148,9 @@ func (w *Webhook) Settle(ctx context.Context, id string, happened bool) (err err
 	return store.Wrap("settling a webhook event", err)
 }
 
-// A Confirm function reports whether the change in a notice has happened. It decides about the notices that nobody has
-// settled, for example because an instance was killed.
+// A Confirm function reports whether an event should be delivered. It decides about the notices that nobody has
+// settled, for example because an instance was killed. It also decides about each onboarding link, so that the request
+// for a link need not look up the number.
 type Confirm func(context.Context, Event) (bool, error)
 
 // Run delivers events until ctx ends.
@@ -254,7 +255,7 @@ func (w *Webhook) send(ctx context.Context, d Delivery, confirm Confirm) error {
 	if err != nil {
 		return err
 	}
-	if d.held != 0 {
+	if d.held != 0 || d.Type == OnboardingLink {
 		var e Event
 		if err := json.Unmarshal(body, &e); err != nil {
 			return err

@@ -62,7 +62,7 @@ func (r *rig) instance() *Webhook {
 }
 
 func (r *rig) queue(w *Webhook, lane Lane) error {
-	_, queue, err := w.Prepare(r.t.Context(), lane, string(lane), Event{Type: OnboardingLink,
+	_, queue, err := w.Prepare(r.t.Context(), lane, string(lane), Event{Type: LoginRequest,
 		Data: Data{Phone: number, URL: "https://login.example/secret", Expires: r.cfg.Now().Add(time.Hour)}})
 	if err != nil {
 		return err

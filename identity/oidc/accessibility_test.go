@@ -31,14 +31,15 @@ func TestAccessibility(t *testing.T) {
 	samples, mux := samplePages(), http.NewServeMux()
 	renderer := testkit.Must(pages.New(pages.Brand{Name: "Example Mobile", HelpURL: "https://help.example/", PrivacyURL: "https://help.example/privacy",
 		TermsURL: "https://help.example/terms"}))
-	mux.Handle("/assets/", pages.Assets())
+	mux.Handle("/assets/style.css", pages.Assets())
+	mux.Handle("/assets/script.js", pages.Assets())
 	mux.HandleFunc("/assets/logo", renderer.ServeLogo)
 	mux.HandleFunc("/{page}", func(w http.ResponseWriter, r *http.Request) {
 		renderer.Render(w, r, http.StatusOK, samples[r.PathValue("page")])
 	})
 	mux.HandleFunc("/stay", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
 	mux.HandleFunc("/login/status", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"waiting": true}`) })
-	mux.HandleFunc("/login/qr.png", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("/{flow}/qr.png", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeContent(w, r, "qr.png", time.Time{}, bytes.NewReader(testkit.Must(credential.QRCode(r.URL.String()))))
 	})
 	server := httptest.NewServer(mux)

@@ -196,10 +196,6 @@ func TestSIMChangeEndsTheOldCard(t *testing.T) {
 	if keys := o.keysOfPerson(alice.did); len(keys) != 1 || keys[0].ID() != card.Key().ID() {
 		t.Errorf("Alice has the keys %+v", keys)
 	}
-	w.skip(30 * 24 * time.Hour)
-	if _, notice := o.onboard(bobNumber); notice.CoolingOffUntil.IsZero() {
-		t.Error("Bob counts as a person who never had a key")
-	}
 }
 
 // ledgerTime is the time at which the ledger in memory stands. A porting expires by that clock.

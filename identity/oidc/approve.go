@@ -205,6 +205,9 @@ func (p *Provider) approve(ctx context.Context, s *session, r *phone.Request, wh
 		return err
 	}
 	now, key := p.cfg.Now(), who.Key(a.KeyID)
+	if err := who.CheckSignIn(key, now); err != nil {
+		return err
+	}
 	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, s.Flow, now), Time: now.Unix()}
 	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
 		return err

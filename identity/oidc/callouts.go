@@ -99,7 +99,7 @@ func (p *Provider) promptSIM(s session, number string) {
 	p.prompts.running.Go(func() {
 		err := p.askSIM(p.prompts.ctx, &s, number)
 		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
-			reason.WrongPerson, reason.WrongMatchingCode) {
+			reason.WrongPerson, reason.WrongMatchingCode, reason.KeyCoolingOff) {
 			p.cfg.Logger.Warn("cannot ask a SIM to approve a login", "error", err)
 		}
 	})

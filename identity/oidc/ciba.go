@@ -61,7 +61,7 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	as.AuthReqID += s.Code
 	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
-	if byToken && a.tokenSuffices() {
+	if byToken && a.tokenSuffices() && !pr.cfg.Persons.SIMCoolingOff(who) {
 		return pr.protocolError(pr.approveByToken(ctx, s, who))
 	}
 	s.ByPasskey = s.Code == "" && pr.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&

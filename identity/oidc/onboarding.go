@@ -1,8 +1,12 @@
 package oidc
 
-// This file lets a subscriber create a passkey in the middle of a login. The operator delivers a link to their number.
-// The link is a page of the login, so it works only in the browser that asked for it. Its token is a MAC, so nobody can
-// create one by changing the database.
+// This file lets a subscriber who has never had a key create a passkey in the middle of a login. The operator delivers
+// a link to their number. The link is a page of the login, so it works only in the browser that asked for it. Its token
+// is a MAC, so nobody can create one by changing the database.
+//
+// A person at a computer scans a QR code and begins again on their phone. The code is the same for everybody, and
+// nothing ties the two logins together, because a false site could relay such a secret. The new passkey then signs the
+// computer in by WebAuthn's cross-device flow.
 
 import (
 	"encoding/base64"
@@ -14,10 +18,17 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
+// setupPath begins an onboarding without an app. The QR code leads there.
+const setupPath = "/setup"
+
 func (p *Provider) mountOnboarding(mux *http.ServeMux) {
 	if !p.offers(methodLink) {
 		return
 	}
+	mux.Handle("GET "+setupPath, p.page(p.beginSetup))
+	mux.Handle("GET "+setupPath+"/qr.png", p.page(func(w http.ResponseWriter, _ *http.Request) error {
+		return writeQR(w, p.cfg.Issuer+setupPath)
+	}))
 	mux.Handle("GET /login/{id}/setup", p.page(p.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
 		if s.State != stateNew {
 			return p.moveOn(w, r, s)
@@ -30,6 +41,16 @@ func (p *Provider) mountOnboarding(mux *http.ServeMux) {
 	})))
 	mux.Handle("POST /login/{id}/link/options", p.script(p.onLink(p.beginOnboarding)))
 	mux.Handle("POST /login/{id}/link", p.script(p.onLink(p.finishOnboarding)))
+}
+
+// beginSetup starts a login to the account page, and sends the browser to the form that asks for a link.
+func (p *Provider) beginSetup(w http.ResponseWriter, r *http.Request) error {
+	s := p.sessions.draft(flowAccount, ask{ClientID: accountClient})
+	if err := p.bind(w, r, s); err != nil {
+		return err
+	}
+	http.Redirect(w, r, signInPath(s.id)+"/setup", http.StatusSeeOther)
+	return nil
 }
 
 // onboardingToken returns the token of a session's link. It starts with the number, which the database must not have.

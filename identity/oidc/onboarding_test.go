@@ -110,10 +110,8 @@ func TestCoolingOffWaiver(t *testing.T) {
 		waived       bool
 	}{
 		{"an old SIM", "+8613800000010", true},
-		{"a second key", "+8613800000010", false},
 		{"a recent SIM", "+8613800000011", false},
 		{"an unknown date", "+8613800000012", false},
-		{"a card", aliceNumber, false},
 	} {
 		if _, notice := s.onboard(c.number); notice.CoolingOffUntil.IsZero() != c.waived || notice.Phone != c.number {
 			t.Errorf("%s: the notice is %+v", c.name, notice)
@@ -124,28 +122,30 @@ func TestCoolingOffWaiver(t *testing.T) {
 func TestLinkRequestsAreLimitedAndAlike(t *testing.T) {
 	o, alice, shop := setup(t)
 	s := o.connect(true)
+	const carolNumber = "+8613800000003"
+	o.imported(carolNumber, oldSIM)
 	for i, want := range []int{http.StatusOK, http.StatusOK, http.StatusTooManyRequests} {
-		var bodies [2]string
-		for j, number := range []string{aliceNumber, bobNumber} { // Bob is not enrolled.
+		var bodies [3]string
+		for j, number := range []string{aliceNumber, bobNumber, carolNumber} { // Bob is not enrolled.
 			b := tabAt(2).open(shop.authorizeURL("openid")).askForLink(number)
 			bodies[j] = strings.NewReplacer(number[1:], "", b.url[len(b.url)-idLength:], "").Replace(b.body)
 			b.shows(t, want, "")
 		}
-		if bodies[0] != bodies[1] {
-			t.Errorf("request %d reveals who is enrolled:\n%s\n%s", i, bodies[0], bodies[1])
+		if bodies[0] != bodies[1] || bodies[0] != bodies[2] {
+			t.Errorf("request %d reveals who is enrolled or has a key:\n%s", i, strings.Join(bodies[:], "\n"))
 		}
 	}
 	if events := s.delivered(); len(events) != 2 || len(testkit.Must(alice.Pending(t.Context()))) != 0 {
 		t.Errorf("the events are %+v", events)
 	}
-	tabAt(3).open(shop.authorizeURL("openid")).askForLink(aliceNumber).shows(t, http.StatusOK, "Check your messages")
+	tabAt(3).open(shop.authorizeURL("openid")).askForLink(carolNumber).shows(t, http.StatusOK, "Check your messages")
 	for n := range byte(maxLinks) {
-		tabAt(10 + n).open(shop.authorizeURL("openid")).askForLink(aliceNumber)
+		tabAt(10 + n).open(shop.authorizeURL("openid")).askForLink(carolNumber)
 	}
 	if n := len(s.delivered()); n != maxLinks-2 {
 		t.Errorf("the number got %d more links", n)
 	}
-	tabAt(2).open(shop.authorizeURL("openid")).enter(aliceNumber).shows(t, http.StatusOK, `id="code"`)
+	tabAt(2).open(shop.authorizeURL("openid")).enter(carolNumber).shows(t, http.StatusOK, `id="code"`)
 }
 
 func TestPageOffersOnlyWhatIsSetUp(t *testing.T) {
@@ -219,16 +219,18 @@ func FuzzDialling(f *testing.F) {
 func TestPasskeyApprovesCIBA(t *testing.T) {
 	o, _, bank := setup(t)
 	s := o.connect(false)
+	const carolNumber = "+8613800000003"
 	o.imported(bobNumber, oldSIM)
+	o.imported(carolNumber, oldSIM)
 	has(t, bank.ask(bobNumber, "openid"), "error", "unknown_user_id")
 	bobs, _ := s.onboard(bobNumber)
-	alices, _ := s.onboard(aliceNumber)
+	carols, _ := s.onboard(carolNumber)
 
 	started := bank.post("/bc-authorize", "login_hint", "tel:"+bobNumber, "scope", "openid profile phone", "binding_message", "Pay 5 EUR")
 	link := s.only(callout.LoginRequest).URL
 	b := newTab().open(link)
 	b.shows(t, http.StatusOK, "Pay 5 EUR")
-	refusedWith(t, alices.ceremony(b, link+"/passkey", object{}), reason.WrongPerson)
+	refusedWith(t, carols.ceremony(b, link+"/passkey", object{}), reason.WrongPerson)
 	has(t, bank.poll(started), "error", "authorization_pending")
 	has(t, bobs.ceremony(b, link+"/passkey", object{"declined": []string{"phone_number"}}), "next", answeredPath)
 	b.submit("cancel").shows(t, http.StatusBadRequest, "login-not-pending")

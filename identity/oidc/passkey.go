@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rsa"
@@ -40,9 +41,15 @@ type passkeyUser struct {
 }
 
 func (u passkeyUser) WebAuthnID() []byte                         { return digest(u.DID) }
-func (u passkeyUser) WebAuthnName() string                       { return u.Phone }
-func (u passkeyUser) WebAuthnDisplayName() string                { return u.Phone }
+func (u passkeyUser) WebAuthnDisplayName() string                { return u.WebAuthnName() }
 func (u passkeyUser) WebAuthnCredentials() []webauthn.Credential { return u.credentials }
+
+// WebAuthnName returns the label under which a device lists the passkey. A person may have no phone number.
+func (u passkeyUser) WebAuthnName() string {
+	email, _ := u.Claims["email"].(string)
+	name, _ := u.Claims["name"].(string)
+	return cmp.Or(u.Phone, email, name, u.DID)
+}
 
 // A pendingKey is a registered passkey that waits for an endorsement.
 type pendingKey struct {

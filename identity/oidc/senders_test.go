@@ -68,12 +68,10 @@ func TestStrangersLinkLetsTheOwnerOnboard(t *testing.T) {
 	}
 	s.only(callout.KeyAdded)
 
-	for range 2 * maxUnapproved { // The pass has a limit too.
-		b.open(shop.authorizeURL("openid")).askForLink(bobNumber)
+	for range maxUnapproved {
+		b.open(shop.authorizeURL("openid")).askForLink(bobNumber).shows(t, http.StatusOK, "Check your messages")
 	}
-	if n := len(s.delivered()); n != maxUnapproved {
-		t.Errorf("the pass sent %d links", n)
-	}
+	b.open(shop.authorizeURL("openid")).askForLink(bobNumber).shows(t, http.StatusTooManyRequests, "too many")
 }
 
 func TestFormerOwnerCannotBlockANumber(t *testing.T) {

@@ -316,8 +316,13 @@ func (p *Provider) serveStatus(w http.ResponseWriter, _ *http.Request, s *sessio
 }
 
 func (p *Provider) serveQR(w http.ResponseWriter, _ *http.Request, s *session) error {
+	return writeQR(w, p.cfg.Issuer+phone.ScanPath+s.id)
+}
+
+// writeQR responds with a QR code as a PNG image.
+func writeQR(w http.ResponseWriter, content string) error {
 	const pixelsPerModule = 8
-	image, err := qrcode.Encode(p.cfg.Issuer+phone.ScanPath+s.id, qrcode.Medium, -pixelsPerModule)
+	image, err := qrcode.Encode(content, qrcode.Medium, -pixelsPerModule)
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (s *Service) endorse(p *Person, added login.Key, e login.Endorsement) ([]lo
 	return chain[max(0, len(chain)-login.MaxEndorsements):], nil
 }
 
-// RemoveKey removes a login key other than the last one, and returns the changed person.
+// RemoveKey removes a login key, and returns the changed person. A person without keys needs a Link or a new card.
 func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, error) {
 	p, err := s.Get(ctx, did)
 	if err != nil {
@@ -123,11 +123,8 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 
 // removeKey is RemoveKey for this version of a person.
 func (s *Service) removeKey(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
-	switch {
-	case p.Key(keyID) == nil:
+	if p.Key(keyID) == nil {
 		return nil, reason.New(reason.UnknownPersonKey, "")
-	case len(p.Keys) == 1:
-		return nil, reason.New(reason.PersonKeyLimit, "add another key first")
 	}
 	if p, err = s.replaceKeys(ctx, p, without(p.Keys, keyID), "key.remove"); err != nil {
 		return nil, err

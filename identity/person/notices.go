@@ -74,8 +74,16 @@ func (s *Service) settleNotices(ctx context.Context, list notices, outcome error
 	}
 }
 
-// ConfirmNotice is a callout.Confirm. It compares a notice with the person's current keys.
+// ConfirmNotice is a callout.Confirm. It compares a notice with the person's current keys, and confirms an onboarding
+// link only if the person could use it.
 func (s *Service) ConfirmNotice(ctx context.Context, e callout.Event) (bool, error) {
+	if e.Type == callout.OnboardingLink {
+		p, err := s.ByPhone(ctx, e.Data.Phone)
+		if is(err, reason.UnknownPerson) {
+			return false, nil
+		}
+		return err == nil && !p.everHadKey(), err
+	}
 	p, err := s.Get(ctx, e.Data.DID)
 	if is(err, reason.UnknownPerson) {
 		return false, nil

@@ -53,8 +53,8 @@ type Key struct {
 	Endorsements    []login.Endorsement `json:"endorsements,omitempty"` // as in login.Proof
 }
 
-// CoolingOff reports whether the key is still in its cooling-off period. Such a key can log in, but at a lower level of
-// assurance, and it must not be allowed to change the person's keys.
+// CoolingOff reports whether the key is still in its cooling-off period. Such a key must not be allowed to
+// change the person's keys. It logs in at a lower level of assurance, if Record.CheckSignIn allows that at all.
 func (k *Key) CoolingOff(now time.Time) bool { return now.Unix() < k.CoolingOffUntil }
 
 // Key returns the key with this id, or nil.

@@ -116,7 +116,6 @@ func testKeys(t *testing.T, w *world) {
 	testkit.Must(w.RemoveKey(ctx, w.alice, keyOf(second).ID()))
 	expect(t, "a removed key", errOf(w.login(second)), reason.UnknownPersonKey)
 	expect(t, "a replayed endorsement", errOf(w.AddKey(ctx, w.alice, endorsed)), reason.PersonChanged)
-	expect(t, "the last key", errOf(w.RemoveKey(ctx, w.alice, keyOf(w.card).ID())), reason.PersonKeyLimit)
 
 	w.ledger.SetDown(true)
 	if err := w.addKey(recovered, nil); !errors.Is(err, registrytest.ErrDown) {
