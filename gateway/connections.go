@@ -40,7 +40,6 @@ func (c *connection) device() string {
 type connections struct {
 	mu     sync.Mutex
 	groups map[string][]*connection // oldest first
-	size   int                      // of all groups
 }
 
 // add adds a connection to a group. If the group is then over its limit, add removes its oldest connection and returns it.
@@ -58,28 +57,8 @@ func (s *connections) add(group string, c *connection, limit int) (oldest *conne
 	return oldest
 }
 
-// shed removes and returns the oldest connection of the largest group, if the set has more connections than a limit.
-func (s *connections) shed(limit int) (oldest *connection) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.size <= limit {
-		return nil
-	}
-	var group string
-	var largest []*connection
-	for name, list := range s.groups {
-		if len(list) > len(largest) {
-			group, largest = name, list
-		}
-	}
-	oldest = largest[0]
-	s.set(group, slices.Delete(largest, 0, 1))
-	return oldest
-}
-
 // set replaces a group. The caller must hold s.mu.
 func (s *connections) set(group string, list []*connection) {
-	s.size += len(list) - len(s.groups[group])
 	if s.groups[group] = list; len(list) == 0 {
 		delete(s.groups, group)
 	}

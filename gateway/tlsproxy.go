@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"os"
 	"runtime/debug"
@@ -24,8 +23,7 @@ const (
 	handshakeTimeout  = 10 * time.Second       // with the peer, and again for connecting to the backend
 	alertTime         = 500 * time.Millisecond // for a refused peer to read the TLS alert
 	maxHandshakeBytes = 32 << 10               // that a peer may send before it is authenticated
-	// maxHandshakes limits the handshakes in progress. A further one ends the oldest of the address that has the most, so
-	// that a flood can neither use up the listener's limit nor displace a slow device.
+	// maxHandshakes limits the handshakes in progress, which need more memory than open connections.
 	maxHandshakes = 4096
 	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
 	// A light gateway finds revocations in the same way, and then has confirmTime for a lookup.
@@ -37,8 +35,8 @@ const (
 type tlsProxy struct {
 	g          *Gateway
 	cfg        TLSProxyConfig
-	ca         *backendCA  // nil unless cfg.BackendTLS is set
-	handshakes connections // grouped by address
+	ca         *backendCA // nil unless cfg.BackendTLS is set
+	handshakes *share.Connections
 	open       connections // grouped by device
 }
 
@@ -54,7 +52,7 @@ func (c *Config) TuneMemory() {
 func (g *Gateway) listenTLSProxies() (err error) {
 	var ca *backendCA
 	for i, cfg := range g.cfg.TLSProxies {
-		p := &tlsProxy{g: g, cfg: cfg}
+		p := &tlsProxy{g: g, cfg: cfg, handshakes: share.NewConnections(maxHandshakes)}
 		if cfg.BackendTLS {
 			if ca == nil {
 				if ca, err = openBackendCA(g.cfg.Path(g.cfg.State)); err != nil {
@@ -74,13 +72,14 @@ func (g *Gateway) listenTLSProxies() (err error) {
 }
 
 // serve handles a connection until it ends, and logs why if the gateway has ended it.
-func (p *tlsProxy) serve(_ *daemon.Port, raw net.Conn) {
+func (p *tlsProxy) serve(port *daemon.Port, raw net.Conn) {
 	ctx, end := context.WithCancelCause(p.g.Stopping())
 	// Closing the TLS connection instead would wait for a peer that does not read.
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
 	c, message := &connection{end: end}, "refused a connection"
 	peer, err := onOwnStack(func() (*tls.Conn, error) { return p.handshake(ctx, c, raw) })
 	if err == nil {
+		port.Protect(raw)
 		message, err = "closed a connection", p.forward(ctx, c, peer)
 	}
 	end(err) // An earlier cause stays.
@@ -106,11 +105,11 @@ func onOwnStack[T any](f func() (T, error)) (v T, err error) {
 // handshake authenticates the peer, and fills in the connection's certificate.
 func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (*tls.Conn, error) {
 	client := share.Client(raw.RemoteAddr().String())
-	p.handshakes.add(client, c, math.MaxInt)
-	defer p.handshakes.remove(client, c)
-	if oldest := p.handshakes.shed(maxHandshakes); oldest != nil {
-		oldest.end(reason.New(reason.PeerHandshakeFailed, "its address has the most of %d handshakes in progress", maxHandshakes))
-	}
+	place, _ := p.handshakes.Add(client, daemon.Unlimited, func() {
+		c.end(reason.New(reason.PeerHandshakeFailed,
+			"its address has the most of %d handshakes in progress", maxHandshakes))
+	})
+	defer place.Remove()
 	config := p.g.TLSConfig()
 	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the key.
 	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN

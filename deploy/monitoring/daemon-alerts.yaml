@@ -95,7 +95,7 @@ groups:
       - alert: QuorateConnectionsExhausted
         expr: increase(quorate_http_limited_total{limit="connections"}[5m]) > 0
         annotations:
-          summary: "{{ $labels.listener }} at {{ $labels.instance }} refuses all new connections"
+          summary: "{{ $labels.listener }} at {{ $labels.instance }} is full, and closes connections to admit new ones"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateconnectionsexhausted
       - alert: QuorateClientsLimited
         expr: rate(quorate_http_limited_total{limit!="connections"}[5m]) > 0

@@ -59,10 +59,10 @@ func (l Limits) validate() error {
 type limiter struct {
 	limits Limits
 	exempt []netip.Prefix
+	pool   *share.Connections
 
-	mu          sync.Mutex
-	connections int
-	clients     map[netip.Addr]*usage
+	mu      sync.Mutex
+	clients map[netip.Addr]*usage
 }
 
 // usage is what one client is using.
@@ -88,6 +88,7 @@ func newLimiter(configured, listener Limits) *limiter {
 		ClientRequests:    cmp.Or(configured.ClientRequests, listener.ClientRequests, 1024),
 		ClientRate:        cmp.Or(configured.ClientRate, listener.ClientRate, 1000),
 	}}
+	l.pool = share.NewConnections(l.limits.Connections)
 	for _, text := range configured.Exempt {
 		network, _ := parseNetwork(text) // validate has parsed it
 		l.exempt = append(l.exempt, network)
@@ -97,9 +98,13 @@ func newLimiter(configured, listener Limits) *limiter {
 
 func reached(used, limit int) bool { return limit != Unlimited && used >= limit }
 
+func (l *limiter) exempts(ip netip.Addr) bool {
+	return slices.ContainsFunc(l.exempt, func(network netip.Prefix) bool { return network.Contains(ip) })
+}
+
 // usageOf returns the record of the client at an address, or nil if the client is exempt. The caller must hold l.mu.
 func (l *limiter) usageOf(ip netip.Addr, now time.Time) *usage {
-	if slices.ContainsFunc(l.exempt, func(network netip.Prefix) bool { return network.Contains(ip) }) {
+	if l.exempts(ip) {
 		return nil
 	}
 	if ip.Is6() {
@@ -127,38 +132,24 @@ func (l *limiter) makeRoom() {
 	}
 }
 
-// connect counts a new connection against the total. If it reports true, the caller must call disconnect.
-func (l *limiter) connect() bool {
+// attribute counts a connection against its client. The caller passes the result to disconnect.
+func (l *limiter) attribute(ip netip.Addr, now time.Time) *usage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if reached(l.connections, l.limits.Connections) {
-		return false
+	u := l.usageOf(ip, now)
+	if u != nil {
+		u.connections++
 	}
-	l.connections++
-	return true
-}
-
-// attribute counts a connection against its client. The caller passes u to disconnect.
-func (l *limiter) attribute(ip netip.Addr, now time.Time) (u *usage, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if u = l.usageOf(ip, now); u == nil {
-		return nil, true
-	}
-	if reached(u.connections, l.limits.ClientConnections) {
-		return nil, false
-	}
-	u.connections++
-	return u, true
+	return u
 }
 
 func (l *limiter) disconnect(u *usage) {
+	if u == nil {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.connections--
-	if u != nil {
-		u.connections--
-	}
+	u.connections--
 }
 
 // awaitTurn lets the daemon's other work run before a client's request starts. It reports false at once if ClientRequests

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -131,8 +130,8 @@ func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
 		port := &Port{limiter: newLimiter(c.limits, Limits{})}
 		var finished atomic.Int64
 		for range c.connections {
-			flood := &conn{Conn: floodConn{}, port: port}
-			flood.admit()
+			flood := &conn{Conn: floodConn{}, raw: floodConn{}, port: port}
+			flood.identify()
 			go func() {
 				for range reads / c.connections {
 					flood.Read(make([]byte, 1))
@@ -153,7 +152,7 @@ func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
 func TestRequestsThatWaitForATurnAreLimited(t *testing.T) {
 	d, address := start(t, Settings{Limits: Limits{ClientRequests: 1}}, func(http.ResponseWriter, *http.Request) {})
 	l, url := d.ports[0].limiter, "http://"+address
-	u, _ := l.attribute(netip.MustParseAddr("127.0.0.2"), time.Now())
+	u := l.attribute(netip.MustParseAddr("127.0.0.2"), time.Now())
 	for range clientTurns {
 		u.turns <- struct{}{}
 	}
@@ -169,44 +168,6 @@ func TestRequestsThatWaitForATurnAreLimited(t *testing.T) {
 	wantIn(t, get("127.0.0.3", url), "200 ")
 	<-u.turns
 	wantIn(t, <-first, "200 ")
-}
-
-func TestConnections(t *testing.T) {
-	for name, proxies := range map[string]map[string]string{"direct": nil, "proxied": {"127.0.0.9": ProxyProtocol}} {
-		t.Run(name, func(t *testing.T) {
-			d, address := start(t, Settings{TrustedProxies: proxies, Limits: Limits{Connections: 3, ClientConnections: 2}}, echoClient)
-			// open returns a connection that has been served once, or nil.
-			open := func(client string) net.Conn {
-				from, request := client, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
-				if proxies != nil {
-					from, request = "127.0.0.9", "PROXY TCP4 "+client+" 127.0.0.1 1 2\r\n"+request
-				}
-				c := testkit.Must(dialerFrom(from).Dial("tcp", address))
-				t.Cleanup(func() { c.Close() })
-				c.Write([]byte(request))
-				if _, err := c.Read(make([]byte, 1000)); err != nil {
-					return nil
-				}
-				return c
-			}
-			awaitOpen := func(n string) {
-				testkit.Eventually(t, n+" connections are open", func() bool { return strings.Contains(scrape(d), `connections{listener="public"} `+n) })
-			}
-			first := open("127.0.0.2")
-			if first == nil || open("127.0.0.2") == nil || open("127.0.0.2") != nil {
-				t.Fatal("a client does not get exactly two connections")
-			}
-			awaitOpen("2")
-			if open("127.0.0.3") == nil || open("127.0.0.4") != nil {
-				t.Fatal("the other clients do not get exactly one connection")
-			}
-			first.Close()
-			awaitOpen("2")
-			if open("127.0.0.2") == nil {
-				t.Error("a closed connection still counts")
-			}
-		})
-	}
 }
 
 // BenchmarkRequest measures what the frame adds to each request.

@@ -22,7 +22,7 @@ func newTrafficMetrics(registry prometheus.Registerer) trafficMetrics {
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_http_requests_total",
 			Help: "HTTP requests other than probes, by listener and status code."}, []string{"listener", "code"}),
 		limited: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_http_limited_total",
-			Help: "Connections and requests that a limit refused, by the name of the setting."}, []string{"listener", "limit"}),
+			Help: "Requests that a limit refused and connections that it closed, by the name of the setting."}, []string{"listener", "limit"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "quorate_http_request_duration_seconds",
 			Help: "The time that HTTP requests took, including long polls.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 10)}, []string{"listener"}),
 		connections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_http_connections",

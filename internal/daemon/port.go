@@ -13,8 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pires/go-proxyproto"
-
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -43,7 +41,7 @@ type Listener struct {
 	Tune func(*http.Server)
 }
 
-// A Port is an open Listener. It accepts the connections that are within the limits.
+// A Port is an open Listener. It keeps its connections within the limits.
 type Port struct {
 	net.Listener
 
@@ -165,74 +163,4 @@ func (p *Port) shutDown(grace time.Duration) {
 	p.accepted.Wait()
 	p.handling.Lock()
 	p.abort()
-}
-
-// Accept implements net.Listener. It closes the connections that are over a limit.
-func (p *Port) Accept() (net.Conn, error) {
-	for {
-		raw, err := p.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if !p.limiter.connect() {
-			p.metrics.limited.WithLabelValues("connections").Inc()
-			_ = raw.Close() // It was never used.
-			continue
-		}
-		p.metrics.connections.Inc()
-		c := &conn{Conn: raw, port: p}
-		if p.proxies.method(addressOf(raw.RemoteAddr().String())) == ProxyProtocol {
-			// The first Read waits for the header, so that a silent connection does not hold up the others.
-			c.Conn = proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), proxyproto.SetReadHeaderTimeout(headerTimeout))
-			return c, nil
-		}
-		if c.admit() {
-			return c, nil
-		}
-		_ = c.Close() // It was never used.
-	}
-}
-
-// A conn counts against the limits of its port until it is closed.
-type conn struct {
-	net.Conn
-	port *Port
-
-	admitting, closing sync.Once
-	admitted           bool
-	client             *usage // nil if the connection counts against no client
-}
-
-// admit counts the connection against its client when it is first called, and reports whether the limit allows it.
-func (c *conn) admit() bool {
-	c.admitting.Do(func() {
-		ip := addressOf(c.RemoteAddr().String())
-		if c.port.proxies.method(ip) != "" { // A proxy's connections carry the requests of many clients.
-			c.admitted = true
-		} else if c.client, c.admitted = c.port.limiter.attribute(ip, time.Now()); !c.admitted {
-			c.port.metrics.limited.WithLabelValues("client_connections").Inc()
-		}
-	})
-	return c.admitted
-}
-
-func (c *conn) Read(b []byte) (int, error) {
-	if !c.admit() {
-		_ = c.Close() // The client gets no answer, like one that Accept refuses.
-	}
-	n, err := c.Conn.Read(b)
-	if n > 0 {
-		c.port.limiter.awaitReadTurn(c.client)
-	}
-	return n, err
-}
-
-func (c *conn) Close() error {
-	err := c.Conn.Close()
-	c.closing.Do(func() {
-		c.admitting.Do(func() {}) // waits for a call of admit in progress, and prevents a later one
-		c.port.limiter.disconnect(c.client)
-		c.port.metrics.connections.Dec()
-	})
-	return err
 }

@@ -24,6 +24,7 @@ func (p *Port) NewServer(handler http.Handler) *http.Server {
 	s := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.handle(w, r, handler) }),
 		BaseContext:       func(net.Listener) context.Context { return p.requests },
+		ConnState:         noteState,
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      2 * time.Minute,

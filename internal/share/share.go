@@ -1,6 +1,7 @@
-// Package share limits concurrent requests and handshakes, in total and per client. A client is an IPv4 address or an
-// IPv6 /56 network, because one subscriber usually has several /64 networks (RFC 6177). Behind a trusted proxy, package
-// daemon supplies the client's real address.
+// Package share limits concurrent requests and connections, in total and per client. A client is an IPv4 address or an
+// IPv6 /56 network, because one subscriber usually has several /64 networks (RFC 6177). The clients of one IPv6 /48 are
+// one site, and count together when they compete with other sites. Behind a trusted proxy, package daemon supplies the
+// client's real address.
 //
 // When all slots are in use, clients that hold fewer slots have priority. They can wait for a free slot, and a
 // long-running request can be evicted for them. This prevents a few slow or very busy clients from holding every slot.
@@ -8,10 +9,12 @@
 package share
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -27,17 +30,36 @@ var (
 // IPv6Bits is the length of the IPv6 prefix that counts as one client.
 const IPv6Bits = 56
 
+// siteBits is the length of the IPv6 prefix that counts as one site.
+const siteBits = 48
+
 // Client returns the client identifier for a remote address of the form host:port.
 func Client(remote string) string {
 	a, err := netip.ParseAddrPort(remote)
 	if err != nil {
 		return remote // not an IP address; treat it as a single client
 	}
-	ip := a.Addr().Unmap().WithZone("")
-	if ip.Is6() {
+	return ClientAt(a.Addr())
+}
+
+// ClientAt returns the client identifier for an IP address.
+func ClientAt(ip netip.Addr) string {
+	if ip = ip.Unmap().WithZone(""); ip.Is6() {
 		return netip.PrefixFrom(ip, IPv6Bits).Masked().String()
 	}
 	return ip.String()
+}
+
+// siteOf returns the /48 of an IPv6 client. Any other client is a site of its own.
+func siteOf(client string) string {
+	if !strings.Contains(client, "::/") {
+		return client
+	}
+	network, err := netip.ParsePrefix(client)
+	if err != nil {
+		return client
+	}
+	return netip.PrefixFrom(network.Addr(), siteBits).Masked().String()
 }
 
 // Slots is a pool of concurrency slots with a total limit and a per-client limit. It is safe for concurrent use.
@@ -50,12 +72,14 @@ type Slots struct {
 	taken    int
 	evicting int // evicted requests that have not finished yet; at most total
 	by       map[string][]*slot
-	waiting  []*slot // in order of arrival
+	sites    map[string]int // slots that each site holds
+	waiting  []*slot        // in order of arrival
 }
 
 // slot is a concurrency slot that a request holds or is waiting for.
 type slot struct {
 	client  string
+	site    string
 	end     func()        // evicts the holder; nil if it cannot be evicted
 	given   chan struct{} // closed when the slot is granted; nil if the request did not wait
 	since   time.Time     // when the slot was granted
@@ -64,7 +88,7 @@ type slot struct {
 
 // NewSlots returns a pool of total slots, of which one client may hold at most each.
 func NewSlots(total, each int) *Slots {
-	return &Slots{total: total, each: each, by: map[string][]*slot{}}
+	return &Slots{total: total, each: each, by: map[string][]*slot{}, sites: map[string]int{}}
 }
 
 // NewDividedSlots returns a pool of total slots, of which one client may hold total/parts.
@@ -89,7 +113,7 @@ func (p *Slots) WithPace(d time.Duration) *Slots {
 func (p *Slots) Take(client string) (leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := &slot{client: client}
+	x := &slot{client: client, site: siteOf(client)}
 	if err := p.take(x); err != nil {
 		return nil, err
 	}
@@ -99,7 +123,7 @@ func (p *Slots) Take(client string) (leave func(), err error) {
 // Occupy is like Take, but waits for a slot as configured by Shared, or until ctx is done. To evict the request, the
 // pool calls end, at most once and never after leave. end must not block, and must cause leave to be called soon.
 func (p *Slots) Occupy(ctx context.Context, client string, end func()) (leave func(), err error) {
-	x := &slot{client: client, end: end}
+	x := &slot{client: client, site: siteOf(client), end: end}
 	leave = func() { p.leave(x) }
 	p.mu.Lock()
 	err = p.take(x)
@@ -144,7 +168,7 @@ func (p *Slots) take(x *slot) error {
 		return ErrShare
 	}
 	if p.taken >= p.total {
-		y := p.evictionCandidate(has, now)
+		y := p.evictionCandidate(x, now)
 		if y == nil || p.evicting >= p.total {
 			return ErrFull
 		}
@@ -161,27 +185,37 @@ func (p *Slots) take(x *slot) error {
 func (p *Slots) give(x *slot, now time.Time) {
 	x.since = now
 	p.taken++
+	p.sites[x.site]++
 	p.by[x.client] = append(p.by[x.client], x)
 }
 
-// evictionCandidate returns the slot to evict for a client that holds has slots, or nil. It picks the oldest evictable
-// slot of the client that holds the most. That client must keep at least as many slots as the new one will have. A
-// client's only slot is thus never evicted, which stops slow clients from evicting each other. The caller must hold
-// p.mu.
-func (p *Slots) evictionCandidate(has int, now time.Time) (out *slot) {
+// evictionCandidate returns the slot to evict for the request x, or nil. It picks the oldest evictable slot of the site
+// and the client that hold the most. Another site, or another client of the same site, must keep at least as many slots
+// as that of x will have. A site's only slot is thus never evicted, which stops slow clients from evicting each other.
+// The caller must hold p.mu.
+func (p *Slots) evictionCandidate(x *slot, now time.Time) (out *slot) {
 	if p.patience == 0 {
 		return nil
 	}
-	has++
 	for _, held := range p.by {
-		for _, x := range held {
-			if len(held) > has && x.end != nil && now.Sub(x.since) > p.patience {
-				out, has = x, len(held)
-				break
-			}
+		lead := p.sites[held[0].site] - p.sites[x.site]
+		if held[0].site == x.site {
+			lead = len(held) - len(p.by[x.client])
+		}
+		if lead < 2 || out != nil && p.compareHoldings(held[0], out) <= 0 {
+			continue
+		}
+		evictable := func(y *slot) bool { return y.end != nil && now.Sub(y.since) > p.patience }
+		if at := slices.IndexFunc(held, evictable); at >= 0 {
+			out = held[at]
 		}
 	}
 	return out
+}
+
+// compareHoldings orders requests by the slots that their sites hold, and then their clients. The caller must hold p.mu.
+func (p *Slots) compareHoldings(a, b *slot) int {
+	return cmp.Or(p.sites[a.site]-p.sites[b.site], len(p.by[a.client])-len(p.by[b.client]))
 }
 
 // leave releases x and grants the slot to the waiting client that holds the fewest.
@@ -203,7 +237,7 @@ func (p *Slots) leave(x *slot) {
 	if len(p.waiting) == 0 {
 		return
 	}
-	next := slices.MinFunc(p.waiting, func(a, b *slot) int { return len(p.by[a.client]) - len(p.by[b.client]) })
+	next := slices.MinFunc(p.waiting, p.compareHoldings)
 	p.waiting = slices.DeleteFunc(p.waiting, func(y *slot) bool { return y == next })
 	p.give(next, time.Now())
 	close(next.given)
@@ -212,6 +246,9 @@ func (p *Slots) leave(x *slot) {
 // remove records that x no longer holds a slot. The caller must hold p.mu.
 func (p *Slots) remove(x *slot) {
 	p.taken--
+	if p.sites[x.site]--; p.sites[x.site] == 0 {
+		delete(p.sites, x.site)
+	}
 	held := p.by[x.client]
 	if held = slices.DeleteFunc(held, func(y *slot) bool { return y == x }); len(held) == 0 {
 		delete(p.by, x.client)

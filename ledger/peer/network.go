@@ -42,7 +42,8 @@ func RaftOf(log uint64) string {
 
 const (
 	handshakeTimeout = 10 * time.Second // limit for a handshake, and again for Accept to take the connection
-	maxHandshakes    = 64               // concurrent handshakes per client; the total is four times this, so one client cannot block members
+	maxHandshakes    = 64               // concurrent handshakes per client
+	allHandshakes    = 1024             // concurrent handshakes of all clients
 	maxAccepted      = 64               // open incoming connections per member
 	maxRefusals      = 10               // rejections logged per minute; the next logged one counts the suppressed ones
 	// How long a connection with a retired key stays open, so that the peer learns of the change.

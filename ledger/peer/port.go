@@ -22,7 +22,7 @@ type Port struct {
 	now              func() time.Time
 	log              *slog.Logger
 	handshakeTimeout time.Duration
-	handshakes       *share.Slots // concurrency slots for handshakes
+	handshakes       *share.Connections // the connections that are not authenticated yet
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -39,7 +39,8 @@ type Port struct {
 
 // NewPort returns a Port that is not yet listening. Both arguments are required.
 func NewPort(now func() time.Time, log *slog.Logger) *Port {
-	p := &Port{now: now, log: log, handshakeTimeout: handshakeTimeout, handshakes: share.NewSlots(4*maxHandshakes, maxHandshakes), added: make(chan struct{}), open: map[io.Closer]bool{}}
+	p := &Port{now: now, log: log, handshakeTimeout: handshakeTimeout, handshakes: share.NewConnections(allHandshakes),
+		added: make(chan struct{}), open: map[io.Closer]bool{}}
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }
@@ -117,23 +118,24 @@ func (p *Port) Serve(l net.Listener) error {
 			_ = l.Close()
 			return fmt.Errorf("accepting peers: %w", err)
 		}
-		leave, err := p.handshakes.Take(share.Client(raw.RemoteAddr().String()))
-		if err != nil {
-			_ = raw.Close()
-			p.refused(raw, fmt.Errorf("too many handshakes at once: %w", err))
-			continue
+		evict := func() { _ = raw.Close() } // Its handshake fails.
+		place, exceeded := p.handshakes.Add(share.Client(raw.RemoteAddr().String()), maxHandshakes, evict)
+		if exceeded != nil {
+			p.refused(raw, errors.New("too many handshakes at once; closing the oldest of the client that has most"))
 		}
-		wg.Go(func() { p.receive(raw, leave) })
+		wg.Go(func() { p.receive(raw, place.Remove) })
 	}
 }
 
 // receive performs the handshake and passes the connection to its protocol's listener. It calls leave after the
-// handshake, to release the concurrency slot.
+// handshake, so that a member's authenticated connection is never evicted.
 func (p *Port) receive(raw net.Conn, leave func()) {
 	c, s, err := p.handshake(raw)
 	leave()
 	if err != nil {
-		p.refused(raw, err)
+		if !errors.Is(err, net.ErrClosed) { // An eviction has been logged.
+			p.refused(raw, err)
+		}
 		_ = raw.Close()
 		return
 	}

@@ -10,12 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-func TestSilentConnectionsAreLimited(t *testing.T) {
+func TestSilentConnectionsGiveWay(t *testing.T) {
 	c := ledgertest.Bootstrap(6, 4)
 	s := newMembers(t, c, nil, "ca-a", "ca-b")
 	a, b := s[0], s[1]
@@ -34,20 +35,24 @@ func TestSilentConnectionsAreLimited(t *testing.T) {
 	for len(silent) < peer.MaxHandshakes {
 		silent = append(silent, dial())
 	}
-	awaitClosed(t, dial())
+	hello(t, b, a, peer.Raft, at) // The member has the same address, and displaces the oldest.
+	awaitClosed(t, silent[0])
 	a.awaitWarning(t, "too many handshakes")
-	for _, x := range silent {
-		_ = x.Close()
-	}
-	for ctx := testContext(t); ; { // the slots become free again
-		conn, err := b.Dial(ctx, peer.Raft, "ca-a")
-		if err == nil {
-			_ = conn.Close()
-			return
-		}
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
+}
+
+// TestMemberConnectsDuringAFlood holds 4,096 silent connections from 64 addresses.
+func TestMemberConnectsDuringAFlood(t *testing.T) {
+	s := newMembers(t, ledgertest.Bootstrap(6, 4), nil, "ca-a", "ca-b")
+	a, b := s[0], s[1]
+	at := a.Streams(peer.Raft)
+	a.serve()
+	dialled, accepted := hello(t, b, a, peer.Raft, at)
+	flood := testkit.Flood(t, a.addr, "")
+	hello(t, b, a, peer.Raft, at)
+	awaitClosed(t, flood[0])
+	testkit.Must(dialled.Write([]byte{1}))
+	if _, err := accepted.Read(make([]byte, 1)); err != nil {
+		t.Errorf("the member's earlier connection: %v", err)
 	}
 }
 

@@ -53,6 +53,7 @@ func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls
 		g.report("connection", c, err, true)
 		return
 	}
+	port.Protect(conn)
 	server := port.NewServer(http.HandlerFunc(func(w http.ResponseWriter, h *http.Request) {
 		m := &memory{partner: own.partner}
 		defer m.release()

@@ -1,0 +1,120 @@
+package daemon
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+
+	"github.com/quorate-pki/quorate/internal/share"
+)
+
+// Accept implements net.Listener. A connection that exceeds a limit evicts another; see [share.Connections].
+func (p *Port) Accept() (net.Conn, error) {
+	raw, err := p.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	p.metrics.connections.Inc()
+	c, peer := &conn{Conn: raw, raw: raw, port: p}, addressOf(raw.RemoteAddr().String())
+	c.occupy(peer)
+	if p.proxies.method(peer) == ProxyProtocol {
+		// The first Read waits for the header, so that a silent connection does not hold up the others.
+		c.Conn = proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE),
+			proxyproto.SetReadHeaderTimeout(headerTimeout))
+	} else {
+		c.identify()
+	}
+	return c, nil
+}
+
+// Protect keeps a connection of the port from being evicted in favour of strangers. Call it once the connection's peer
+// has proved that it may use the listener.
+func (p *Port) Protect(c net.Conn) { connOf(c).place.Load().Protect() }
+
+// A conn counts against the limits of its port until it is closed.
+type conn struct {
+	net.Conn
+	raw  net.Conn // without the PROXY protocol
+	port *Port
+
+	place                atomic.Pointer[share.Connection]
+	identifying, closing sync.Once
+	client               *usage // nil if the connection counts against no client
+}
+
+// connOf returns the conn that a port has accepted, which may be below TLS.
+func connOf(c net.Conn) *conn {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return c.(*conn)
+}
+
+// noteState records whether a connection is serving a request. It is an http.Server's ConnState.
+func noteState(c net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateActive:
+		connOf(c).place.Load().Busy()
+	case http.StateIdle:
+		connOf(c).place.Load().Idle()
+	}
+}
+
+// occupy takes a place in the port's pool, in the name of the client at an address.
+func (c *conn) occupy(ip netip.Addr) {
+	l := c.port.limiter
+	each := l.limits.ClientConnections
+	if l.exempts(ip) || c.port.proxies.method(ip) != "" { // A proxy's connections carry the requests of many clients.
+		each = Unlimited
+	}
+	place, exceeded := l.pool.Add(share.ClientAt(ip), each, func() { _ = c.raw.Close() }) // Its server notices.
+	c.place.Store(place)
+	switch {
+	case errors.Is(exceeded, share.ErrShare):
+		c.port.metrics.limited.WithLabelValues("client_connections").Inc()
+	case exceeded != nil:
+		c.port.metrics.limited.WithLabelValues("connections").Inc()
+	}
+}
+
+// identify counts the connection against its client when it is first called. It waits for a PROXY header, if one is due.
+func (c *conn) identify() {
+	c.identifying.Do(func() {
+		ip := addressOf(c.RemoteAddr().String())
+		if c.port.proxies.method(ip) != "" {
+			return
+		}
+		if c.Conn != c.raw { // So far the connection has counted against the proxy.
+			c.place.Load().Remove()
+			c.occupy(ip)
+		}
+		c.client = c.port.limiter.attribute(ip, time.Now())
+	})
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	c.identify()
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.port.limiter.awaitReadTurn(c.client)
+	}
+	return n, err
+}
+
+func (c *conn) Close() error {
+	err := c.Conn.Close()
+	c.closing.Do(func() {
+		c.identifying.Do(func() {}) // waits for a call of identify in progress, and prevents a later one
+		c.place.Load().Remove()
+		c.port.limiter.disconnect(c.client)
+		c.port.metrics.connections.Dec()
+	})
+	return err
+}
