@@ -11,6 +11,6 @@ const (
 var phones = []Reason{
 	{CalloutFailed, "callout-failed", "The operator's SIM platform or entitlement server gave no usable answer in time."},
 	{BadOperatorToken, "bad-operator-token", "The operator token is unknown, expired or used, or belongs to another app."},
-	{BadOnboardingLink, "bad-onboarding-link", "The link is wrong or expired, is for another browser, or is for a person who has had a key."},
+	{BadOnboardingLink, "bad-onboarding-link", "A link gives only a first key, for ten minutes, in one browser."},
 	{WebhookQueueFull, "webhook-queue-full", "Too many events wait for the operator's webhook. Check it with quorate webhook list."},
 }

@@ -34,8 +34,9 @@ paths:
       operationId: sign
       summary: Have a subscriber's SIM sign a hash
       description: |
-        Show the app's origin, the claims, the message and the pass on the phone. If the request has a code, make the
-        person type it and do not show it. Ask for the PIN, and answer when the person has decided. Quorate waits until expires,
+        The hash covers app_origin, app_name, binding_message, purpose, claims, offline_access and consent_days. Show
+        each of them that is set, and the pass, on the phone. If the request has a code, make the person
+        type it and do not show it. Ask for the PIN, and answer when the person has decided. Quorate waits until expires,
         at most two minutes, and does not repeat the request. If it closes the connection earlier, cancel the prompt.
       parameters: *signed
       requestBody:
@@ -89,9 +90,13 @@ components:
             kind: &kind {type: string, description: "What the person approves: sign-in, account or add-key."}
             app_origin: &origin {type: string, description: The app's proved origin. Show it first.}
             app_name: &name {type: string, description: The name that the app chose. Nobody has checked it.}
-            message: &message {type: string, description: The app's binding_message.}
+            binding_message: &message {type: string, description: The app's own text about this request.}
             purpose: &purpose {type: string, example: "dpv:FraudPreventionAndDetection"}
             claims: &claims {type: array, items: {type: string}, description: What the app will receive.}
+            offline_access: &offline
+              type: boolean
+              description: The app keeps its access for 30 days, even while the person is not using it.
+            consent_days: &days {type: integer, description: How long the consent lasts. Only a sign-in gives one.}
             pass: &pass
               type: string
               description: Set if an unknown browser has asked. Show it, so that the person can sign in during a flood.
@@ -114,9 +119,11 @@ components:
         kind: *kind
         app_origin: *origin
         app_name: *name
-        message: *message
+        binding_message: *message
         purpose: *purpose
         claims: *claims
+        offline_access: *offline
+        consent_days: *days
         pass: *pass
         code: {type: string, description: The four digits that the browser or the app shows. A CIBA request may have none.}
     SignAnswer:

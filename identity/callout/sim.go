@@ -37,14 +37,10 @@ type SignRequest struct {
 
 // A Prompt is what the person must see before they approve a request.
 type Prompt struct {
-	Kind      string   `json:"kind,omitempty"` // as in phone.Request
-	AppOrigin string   `json:"app_origin,omitempty"`
-	AppName   string   `json:"app_name,omitempty"`
-	Message   string   `json:"message,omitempty"` // the app's binding_message
-	Purpose   string   `json:"purpose,omitempty"`
-	Claims    []string `json:"claims,omitempty"`
-	Code      string   `json:"code,omitempty"` // the matching code; the person must type it, and must not see it
-	Pass      string   `json:"pass,omitempty"` // lets the person past the limit that strangers have used up
+	Kind string `json:"kind,omitempty"` // as in phone.Request
+	login.Summary
+	Code string `json:"code,omitempty"` // the matching code; the person must type it, and must not see it
+	Pass string `json:"pass,omitempty"` // lets the person past the limit that strangers have used up
 }
 
 // A SignAnswer is the answer to a SignRequest.

@@ -92,13 +92,13 @@ func TestPortingInChromium(t *testing.T) {
 	c.read("#by-passkey", "id")
 	next := c.takePasskeys()
 	c.givePasskeys(old)
-	for _, button := range []string{"#by-passkey", "#use-passkey", "#move", "#use-passkey"} {
+	for _, button := range []string{"#by-passkey", "#move", "#use-passkey"} {
 		c.click(button)
 	}
 	c.look("moved", "a.button", "Your account has moved")
 	c.takePasskeys()
 	c.givePasskeys(next)
-	for _, button := range []string{"a.button", "#by-passkey", "#use-passkey", "#add-wallet"} {
+	for _, button := range []string{"a.button", "#by-passkey", "#add-wallet"} {
 		c.click(button)
 	}
 	c.look("offer", "#offer", "Open my wallet")

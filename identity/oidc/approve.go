@@ -84,11 +84,21 @@ func (p *Provider) request(s *session) (*phone.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &phone.Request{ID: s.id, Kind: phone.SignIn, Purpose: purposeOf(s.Ask.Scopes), Message: s.Ask.Message,
+	return p.requestFor(s, app), nil
+}
+
+// requestFor builds a session's request. Pages and signatures both start here. Before the person has chosen a method,
+// the request offers every claim that the app asks for.
+func (p *Provider) requestFor(s *session, app *apps.App) *phone.Request {
+	offered := s.Offered
+	if s.State == stateNew {
+		offered = claimsOf(s.Ask.Scopes)
+	}
+	r := &phone.Request{ID: s.id, Kind: phone.SignIn, Purpose: purposeOf(s.Ask.Scopes),
 		Code: s.Code, CreatedAt: s.AskedAt.Unix(),
 		Approval: login.Approval{Issuer: cmp.Or(s.Ask.Issuer, p.cfg.Issuer), ClientID: s.Ask.ClientID,
-			AppOrigin: app.Origin, AppName: app.Name,
-			RequestID: cmp.Or(s.Ask.RequestID, s.id), Nonce: s.Ask.Nonce, Scopes: s.Ask.Scopes, Claims: s.Offered,
+			AppOrigin: app.Origin, AppName: app.Name, BindingMessage: s.Ask.Message,
+			RequestID: cmp.Or(s.Ask.RequestID, s.id), Nonce: s.Ask.Nonce, Scopes: s.Ask.Scopes, Claims: offered,
 			// An app must have time to collect and check a login proof.
 			Expires: s.Deadline.Add(answerLifetime).Unix()}}
 	switch s.Flow {
@@ -97,7 +107,7 @@ func (p *Provider) request(s *session) (*phone.Request, error) {
 	case flowAddKey:
 		r.Kind, r.NewKey = phone.AddKey, &phone.NewKey{DID: s.DID, Version: s.NewKey.Version, Key: s.NewKey.Passkey.Key}
 	}
-	return r, nil
+	return r
 }
 
 // cardholder returns the active person whose card signed the message of a recent query. An unknown key and a wrong

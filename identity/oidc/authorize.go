@@ -243,6 +243,7 @@ func asGET(w http.ResponseWriter, r *http.Request) {
 func (pr *protocol) authenticate(_ http.ResponseWriter, r *http.Request, as *goidc.AuthnSession, _ *goidc.Client) (goidc.Status, error) {
 	x := exchangeOf(r.Context())
 	a, err := pr.askOf(as, x.form, x.app)
+	a.Message = "" // Only CIBA has a binding message. Anybody can write one into this request's URL.
 	if err == nil {
 		s, number := pr.sessions.draft(flowCode, a), strings.TrimPrefix(as.LoginHint, "tel:")
 		if !phonePattern.MatchString(number) {

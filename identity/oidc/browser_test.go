@@ -147,8 +147,6 @@ func TestPagesInChromium(t *testing.T) {
 	c.click("#by-passkey")
 	c.look("zh-2-consent", "#consent", "出生日期")
 	c.click("#consent")
-	c.look("zh-3-passkey", "#use-passkey", "通行密钥")
-	c.click("#use-passkey")
 	has(t, shop.claims(finish()), "sub", sub, "acr", ACRPasskey, "name", "Alice", "phone_number", nil)
 
 	t.Log("a passkey also counts for a consent that was given elsewhere")
@@ -171,7 +169,6 @@ func TestPagesInChromium(t *testing.T) {
 	testkit.Must(one.cfg.Persons.RemoveKey(c.ctx, alice.did, one.keysOfPerson(alice.did)[1].ID()))
 	c.click("#sign-out")
 	c.click("#by-passkey")
-	c.click("#use-passkey")
 	c.look("zh-5-removed-passkey", "#problem:not([hidden])", "未成功")
 
 	t.Log("at another operator, and cancelling")
@@ -211,7 +208,6 @@ func TestPagesInChromium(t *testing.T) {
 	usePasskey := func(address string) {
 		open(address)
 		c.click("#by-passkey")
-		c.click("#use-passkey")
 	}
 	usePasskey(shop.authorizeURL("openid"))
 	has(t, shop.claims(finish()), "acr", ACRCoolingOff)

@@ -38,8 +38,7 @@ func (p *Provider) offers(method string) bool {
 }
 
 func promptOf(r *phone.Request) callout.Prompt {
-	return callout.Prompt{Kind: r.Kind, AppOrigin: r.Approval.AppOrigin, AppName: r.Approval.AppName, Message: r.Message,
-		Purpose: r.Purpose, Claims: r.Approval.Claims}
+	return callout.Prompt{Kind: r.Kind, Summary: r.Summary()}
 }
 
 // announce makes the next save of a waiting session queue its event for the webhook, if it has one.

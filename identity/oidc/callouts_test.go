@@ -116,7 +116,8 @@ func TestSlowSIMPlatform(t *testing.T) {
 	// The service stops waiting when the request expires.
 	late := o.sessions.draft(flowCIBA, ask{})
 	late.Deadline = o.now().Add(50 * time.Millisecond)
-	question := callout.SignRequest{Phone: aliceNumber, Prompt: callout.Prompt{Kind: phone.SignIn, AppOrigin: "https://shop.example"}}
+	question := callout.SignRequest{Phone: aliceNumber, Prompt: callout.Prompt{Kind: phone.SignIn}}
+	question.AppOrigin = "https://shop.example"
 	key := testkit.Must(o.cfg.Persons.Get(t.Context(), alice.did)).Keys[0].Key
 	expect(t, errOf(o.callSIM(t.Context(), late, question, nil, []login.Key{key})), reason.CalloutFailed)
 }

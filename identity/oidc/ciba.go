@@ -105,8 +105,7 @@ func (p *Provider) approveByToken(ctx context.Context, s *session, who *person.P
 // showApproval shows a backchannel request in any browser that has its link. The link is no credential: only a passkey
 // of the person who was asked can approve.
 func (p *Provider) showApproval(w http.ResponseWriter, r *http.Request, s *session) error {
-	request, err := p.request(s)
-	if err != nil {
+	if _, err := p.request(s); err != nil {
 		return err
 	}
 	frame, err := p.frame(s)
@@ -114,8 +113,7 @@ func (p *Provider) showApproval(w http.ResponseWriter, r *http.Request, s *sessi
 		return err
 	}
 	frame.Path = approvalPath + s.id
-	page := pages.Approval{Consent: consentPage(r, s, frame), Message: request.Message}
-	p.pages.Render(w, r, http.StatusOK, page)
+	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(r, s, frame)})
 	return nil
 }
 

@@ -37,7 +37,7 @@ const (
 
 var acrValues = []string{ACRCard, ACRPasskey, ACRRemotePasskey, ACRNetwork, ACRCoolingOff}
 
-const scopeOffline = "offline_access"
+const scopeOffline = login.ScopeOffline
 
 // purposePattern matches the scopes that state a purpose, as in the CAMARA security profile.
 var purposePattern = regexp.MustCompile(`^dpv:[A-Za-z]{1,64}$`)

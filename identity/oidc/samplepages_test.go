@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // samplePages returns each page in each of its states, with long names where another party chooses them.
@@ -22,7 +23,11 @@ func samplePages() map[string]pages.Page {
 	app := pages.Login{Path: "/login", AppName: "Demo shop", AppOrigin: origin, Passkeys: true}
 	own, native, adding := pages.Login{Path: "/login", Account: true, Passkeys: true}, app, pages.Login{Path: "/login", Account: true, AddKey: true}
 	native.Unverified = true
-	consent := pages.Consent{Login: app, Purpose: "dpv:FraudPreventionAndDetection", Offline: true,
+	app.Summary = login.Summary{ConsentDays: 365}
+	asking := app
+	asking.Summary = login.Summary{Purpose: "dpv:FraudPreventionAndDetection", OfflineAccess: true, ConsentDays: 365,
+		BindingMessage: "Pay 120 yuan", Claims: []string{"phone_number", "birthdate", "login_proof"}}
+	consent := pages.Consent{Login: asking,
 		Claims: []pages.Claim{{Name: "phone_number", Checked: true}, {Name: "birthdate"}, {Name: "login_proof", Checked: true}}}
 	keys := []pages.Key{{ID: "1a2b3c4d5e", Kind: "card", AddedAt: day, Current: true},
 		{ID: "6f7a8b9c0d", Kind: "passkey", Name: "The laptop at my sister's place", AddedAt: day, RemoveAt: day},
@@ -36,7 +41,10 @@ func samplePages() map[string]pages.Page {
 		"sign-in-flood":   pages.SignIn{Login: app, ByPhone: true, ByQR: true, Phone: aliceNumber, Problem: "flood"},
 		"setup-flood":     pages.SignIn{Login: app, Setup: true, ByLink: true, Phone: aliceNumber, Problem: "flood"},
 		"consent":         consent,
-		"approval":        pages.Approval{Consent: consent, Message: "Pay 120 yuan"},
+		"approval":        pages.Approval{Consent: consent},
+		"consent-terms":   pages.Consent{Login: asking},
+		"waiting-summary": pages.Waiting{Login: asking, Method: "passkey"},
+		"ended-again":     pages.Message{Topic: "ended", Detail: "login-expired", Again: "/"},
 		"waiting-phone":   pages.Waiting{Login: app, Method: "phone", Phone: aliceNumber, App: true, SIM: true, Code: "4711"},
 		"waiting-qr":      pages.Waiting{Login: app, Method: "qr", Link: "/scan"},
 		"waiting-link":    pages.Waiting{Login: app, Method: "link", Phone: aliceNumber},
@@ -46,7 +54,7 @@ func samplePages() map[string]pages.Page {
 			SignIns:  []pages.SignInRecord{{Time: day, Means: "passkey"}, {Time: day, Origin: origin, Means: "card", Refused: true}},
 			Browsers: []pages.Browser{{KeyKind: "card", SignedIn: day, Origins: []string{origin}, Current: true}},
 			Apps: []pages.App{{Name: "Demo shop", Origin: origin,
-				Consents: []pages.GrantedConsent{{Purpose: consent.Purpose, Claims: []string{"name", "phone_number"}, From: day, Until: day}}}}},
+				Consents: []pages.GrantedConsent{{Purpose: asking.Summary.Purpose, Claims: []string{"name", "phone_number"}, From: day, Until: day}}}}},
 		"account-limited": pages.Account{Phone: aliceNumber, ReadOnly: true, Keys: keys[2:]},
 		"lost":            pages.Lost{SignedIn: true, Keys: keys},
 		"lost-signed-out": pages.Lost{},

@@ -26,6 +26,7 @@ func (p *Provider) mountSignIn(mux *http.ServeMux) {
 	mux.Handle("GET /login/{id}", p.page(p.inBrowser(p.showSignIn)))
 	mux.Handle("POST /login/{id}/start", p.page(p.inBrowser(p.start)))
 	mux.Handle("POST /login/{id}/restart", p.page(p.inBrowser(p.restart)))
+	mux.Handle("GET /login/{id}/again", p.page(p.startAgain))
 	mux.Handle("POST /login/{id}/cancel", p.page(p.inBrowser(p.cancel)))
 	mux.Handle("GET /login/{id}/qr.png", p.page(p.inBrowser(p.serveQR)))
 	mux.Handle("GET /login/{id}/status", p.script(p.inBrowser(p.serveStatus)))
@@ -69,7 +70,11 @@ func (p *Provider) page(h handler) http.Handler {
 		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable, reason.WebhookQueueFull:
 			status, topic = http.StatusServiceUnavailable, "unavailable"
 		}
-		p.pages.Render(w, r, status, pages.Message{Topic: topic, Detail: reason.Of(code).Slug})
+		message := pages.Message{Topic: topic, Detail: reason.Of(code).Slug}
+		if topic == "ended" {
+			message.Again = p.againLink(r)
+		}
+		p.pages.Render(w, r, status, message)
 	})
 }
 
@@ -126,7 +131,8 @@ func (p *Provider) frame(s *session) (pages.Login, error) {
 		return pages.Login{}, err
 	}
 	return pages.Login{Path: signInPath(s.id), AppName: app.Name, AppOrigin: app.Origin, Account: app.ID == accountClient,
-		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey), Unverified: s.Ask.Unverified}, nil
+		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey), Unverified: s.Ask.Unverified,
+		Summary: p.requestFor(s, app).Summary()}, nil
 }
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
@@ -193,7 +199,8 @@ func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *sessio
 	return nil
 }
 
-// start asks the person by the chosen method, after showing the consent screen if the app asks for any claim.
+// start asks the person by the chosen method, after the consent screen if the app asks for more than a sign-in.
+// The first page has the terms of a mere sign-in.
 func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) error {
 	if s.State != stateNew {
 		return p.moveOn(w, r, s)
@@ -218,8 +225,10 @@ func (p *Provider) start(w http.ResponseWriter, r *http.Request, s *session) err
 	if method != methodLink {
 		asked = claimsOf(s.Ask.Scopes)
 	}
-	if len(asked) > 0 && r.PostFormValue("consent") == "" {
-		return p.showConsent(w, r, s, method, number)
+	if method != methodLink && r.PostFormValue("consent") == "" {
+		if shown, err := p.showConsent(w, r, s, method, number); shown || err != nil {
+			return err
+		}
 	}
 	offered := intersect(asked, r.PostForm["claim"])
 	switch err := p.askFromBrowser(r, s, method, number, offered); {
@@ -255,22 +264,25 @@ func (p *Provider) askFromBrowser(r *http.Request, s *session, method, number st
 	return err
 }
 
-// showConsent shows the consent screen. It comes before the signature, which must cover the person's choice.
-func (p *Provider) showConsent(w http.ResponseWriter, r *http.Request, s *session, method, number string) error {
+// showConsent shows the consent screen, and reports whether the request needs one. It comes before the signature, which
+// must cover the person's choice.
+func (p *Provider) showConsent(
+	w http.ResponseWriter, r *http.Request, s *session, method, number string,
+) (bool, error) {
 	frame, err := p.frame(s)
-	if err != nil {
-		return err
+	if err != nil || frame.Summary.SignInOnly() {
+		return false, err
 	}
 	page := consentPage(r, s, frame)
 	page.Method, page.Phone, page.Pass = method, number, r.PostFormValue("pass")
 	p.pages.Render(w, r, http.StatusOK, page)
-	return nil
+	return true, nil
 }
 
 func consentPage(r *http.Request, s *session, frame pages.Login) pages.Consent {
-	page := pages.Consent{Login: frame, Purpose: purposeOf(s.Ask.Scopes), Offline: slices.Contains(s.Ask.Scopes, scopeOffline)}
+	page := pages.Consent{Login: frame}
 	declined := strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
-	for _, claim := range claimsOf(s.Ask.Scopes) {
+	for _, claim := range frame.Summary.Claims {
 		page.Claims = append(page.Claims, pages.Claim{Name: claim, Checked: !slices.Contains(declined, claim)})
 	}
 	return page

@@ -28,8 +28,8 @@ func (a *app) withPasskey(passkey *authenticator) object {
 // usePasskeyLink has the operator give a person a link, and creates a passkey with it.
 func (o *operator) usePasskeyLink(did string) *authenticator {
 	o.t.Helper()
-	passkey := o.authenticator()
-	has(o.t, passkey.useLink(newTab(), testkit.Must(o.NewPasskeyLink(o.t.Context(), did)).URL), "next", linkPath+"/done")
+	passkey, link := o.authenticator(), testkit.Must(o.NewPasskeyLink(o.t.Context(), did))
+	has(o.t, passkey.useLink(newTab(), link.URL), "next", linkPath+"/done")
 	return passkey
 }
 

@@ -22,12 +22,14 @@ type Approval struct {
 	Claims    []string `json:"claims,omitempty"` // the names of the claims that the person releases
 	Expires   int64    `json:"expires"`
 	Consent   []byte   `json:"consent,omitempty"` // the commitment of a consent that is given with this login
+	// BindingMessage is the text that the app sent with a CIBA request, such as "Pay 5 EUR".
+	BindingMessage string `json:"binding_message,omitempty"`
 }
 
 // Message returns the bytes that the person's key signs. The order of scopes and claims does not affect them.
 func (a *Approval) Message() []byte {
 	return message("quorate/person/approval/1\n", a.Issuer, a.ClientID, a.AppOrigin, a.AppName, a.RequestID, a.Nonce,
-		sorted(a.Scopes), sorted(a.Claims), a.Expires, a.Consent)
+		sorted(a.Scopes), sorted(a.Claims), a.Expires, a.Consent, a.BindingMessage)
 }
 
 func sorted(names []string) []string { return slices.Sorted(slices.Values(names)) }

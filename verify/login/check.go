@@ -23,6 +23,8 @@ type Expected struct {
 	// Nonce is the fresh random value that the app sent with its request. It is required, because nothing else stops
 	// the operator from replaying an approval.
 	Nonce string
+	// BindingMessage is the binding_message of the app's CIBA request, or empty if it sent none.
+	BindingMessage string
 	// Pin is the result of the account's last login, or nil at its first.
 	Pin *Pin
 	// MaxAge limits the age of the ledger's status proof. The default is DefaultMaxAge.
@@ -52,6 +54,9 @@ func Check(policy tlog.NoteVerifier, p *Proof, want Expected, now time.Time) (*L
 	}
 	if p.Approval.AppOrigin != want.Origin {
 		return nil, reason.New(reason.ApprovalMismatch, "the person approved a login to %.200q", p.Approval.AppOrigin)
+	}
+	if got := p.Approval.BindingMessage; got != want.BindingMessage {
+		return nil, reason.New(reason.ApprovalMismatch, "the person approved the binding message %.200q", got)
 	}
 	if err := p.Verify(now); err != nil {
 		return nil, err

@@ -35,7 +35,10 @@ func newCard() (crypto.Signer, Key) {
 // TestApprovalMessage pins the message that apps in other languages build from docs/guides/operator/persons.md.
 func TestApprovalMessage(t *testing.T) {
 	a := Approval{Issuer: "i", ClientID: "c", AppOrigin: "o", AppName: "a", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expires: 256}
-	want := "quorate/person/approval/1\n" + string(testkit.Must(hex.DecodeString("8a"+"6169"+"6163"+"616f"+"6161"+"6172"+"616e"+"8261616162"+"80"+"190100"+"40")))
+	a.BindingMessage = "m"
+	fields := "8b" + "6169" + "6163" + "616f" + "6161" + "6172" + "616e" +
+		"8261616162" + "80" + "190100" + "40" + "616d"
+	want := "quorate/person/approval/1\n" + string(testkit.Must(hex.DecodeString(fields)))
 	if got := a.Message(); string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 //go:embed assets templates texts
@@ -36,6 +38,8 @@ type Login struct {
 	AddKey             bool // the person signs with an existing key to authorise a new passkey
 	Passkeys           bool // passkeys are available
 	Unverified         bool // any program on the device could be posing as the app
+
+	Summary login.Summary // what the person is about to sign
 }
 
 // SignIn offers the ways to sign in.
@@ -53,20 +57,15 @@ type SignIn struct {
 	Ready                 bool // the person has just created a passkey
 }
 
-// Consent lets the person decline claims.
+// Consent shows the summary of a request, and lets the person decline claims.
 type Consent struct {
 	Login
 	Method, Phone, Pass string // from the previous page
-	Purpose             string // a dpv: scope, or empty
-	Offline             bool   // the app asks for offline access
 	Claims              []Claim
 }
 
 // Approval shows an app's backchannel request, which the person approves with a passkey.
-type Approval struct {
-	Consent
-	Message string // the app's binding_message
-}
+type Approval struct{ Consent }
 
 // A Claim is one checkbox of the consent screen.
 type Claim struct {
@@ -171,6 +170,7 @@ type Message struct {
 	Topic  string // selects the texts "TOPIC.title" and "TOPIC.text"
 	Detail string // for developers; it is not translated
 	Next   string // an optional link
+	Again  string // an optional link that starts an ended login again
 }
 
 // FormPost posts an authorization response to an app (OAuth 2.0 Form Post Response Mode).

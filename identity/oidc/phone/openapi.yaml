@@ -14,11 +14,14 @@ info:
     | query | `quorate/phone/query/1` | issuer, key_id, time, scanned or "" |
     | identity | `quorate/phone/identity/1` | issuer, key_id, time |
     | denial | `quorate/phone/denial/1` | the approval's issuer, the request's id |
-    | approval | `quorate/person/approval/1` | issuer, client_id, app_origin, app_name, request_id, nonce, scopes, claims, expires, consent |
+    | approval | `quorate/person/approval/1` | issuer, client_id, app_origin, app_name, request_id, nonce, scopes, claims, expires, consent, binding_message or "" |
 
     For a request of the kind sign-in, the app creates a Consent. The approval then has the consent's claims and its
     commitment. For a request with new_key, the app signs an endorsement instead of the approval. The
     section "Formats" of docs/guides/operator/persons.md defines both.
+
+    Before it signs, the app must show the approval's app_origin, app_name and binding_message. It must also show the
+    consent's purpose, claims and duration, and say so if its scopes include offline_access, which lasts 30 days.
 paths:
   /phone/requests:
     post:
@@ -82,7 +85,6 @@ components:
         id: {type: string}
         kind: {type: string, description: "sign-in, account or add-key. Refuse a kind that you do not know."}
         purpose: {type: string}
-        message: {type: string, description: The app's binding_message.}
         code: {type: string, description: The code that the browser shows. Have the person type it. Never show it.}
         created_at: {type: integer}
         approval: {$ref: "#/components/schemas/Approval"}
@@ -111,6 +113,7 @@ components:
         claims: {$ref: "#/components/schemas/Names"}
         expires: {type: integer}
         consent: {type: string, format: byte, nullable: true}
+        binding_message: {type: string, description: The app's own text about this request.}
     Consent:
       type: object
       required: [id, salt, client_id, issued_at, expires]

@@ -39,12 +39,11 @@ type Request struct {
 	ID      string `json:"id"`
 	Kind    string `json:"kind"`
 	Purpose string `json:"purpose,omitempty"` // a scope such as dpv:FraudPreventionAndDetection
-	Message string `json:"message,omitempty"` // the app's binding_message
 	// Code is the matching code that the browser shows, if any. A phone makes the person type it and does not show it.
 	Code      string `json:"code,omitempty"`
 	CreatedAt int64  `json:"created_at"`
-	// Approval is what the person signs. A phone shows its AppOrigin first and then its AppName, which nobody has proved.
-	// Its Claims are those on offer, and the person may decline any of them.
+	// Approval is what the person signs. A phone shows [Request.Summary] first. The Claims are those on offer, and the
+	// person may decline any of them.
 	Approval login.Approval `json:"approval"`
 	NewKey   *NewKey        `json:"new_key,omitempty"` // set if Kind is AddKey
 }
@@ -74,6 +73,12 @@ func (r *Request) Approved(c *login.Consent) login.Approval {
 		a.Claims, a.Consent = c.Claims, c.Commitment()
 	}
 	return a
+}
+
+// Summary returns what the person must see before they sign. It describes the consent with all offered claims.
+func (r *Request) Summary() login.Summary {
+	c := r.Consent(nil)
+	return login.Summarise(r.Approved(c), c)
 }
 
 // ApprovalMessage returns the bytes that a key signs to approve the request with a consent from [Request.Consent].

@@ -169,7 +169,7 @@ func newPasskeyLink() *cobra.Command {
 		Use:   "passkey-link PERSON",
 		Short: "Print a link with which a person creates a passkey",
 		Long: `Print a link that invites a new person, or lets back in one who has lost every key.
-Anyone who opens it can add a passkey and sign in as the person, so check their identity first, by more than their number.
+Anyone who opens it can add a passkey and sign in as the person, so first identify them by more than their number.
 The link works once, for 24 hours, and replaces any earlier one. The passkey starts a cooling-off period.`,
 		Example: "  quorate person passkey-link +8613800000001",
 		Args:    cobra.ExactArgs(1),

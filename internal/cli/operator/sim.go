@@ -41,7 +41,7 @@ func newApprove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "approve --card CARD [--yes] [--code CODE] [--decline CLAIM]... [--scan LINK]",
 		Short: "Approve the newest login request with the key on a card",
-		Long: `Fetch the newest login request for the card's owner, show the app, the purpose and the claims, and ask before
+		Long: `Fetch the newest login request for the card's owner, show everything that the card will sign, and ask before
 signing. With --yes the command asks nothing, not even for the matching code, so use it only in tests.`,
 		Example: "  quorate sim approve --card alice.card --yes --decline name",
 	}
@@ -145,20 +145,24 @@ func (f *approveFlags) fetch(ctx context.Context, client *phone.Client) (*phone.
 
 func describeRequest(out io.Writer, r *phone.Request) {
 	line := func(label, value string) { cli.PrintFields(out, 8, label, value) }
-	line("App", r.Approval.AppOrigin)
-	line("Name", r.Approval.AppName)
+	s := r.Summary()
+	line("App", s.AppOrigin)
+	line("Name", s.AppName)
+	line("Message", s.BindingMessage)
 	switch r.Kind {
 	case phone.Account:
 		line("Purpose", "open your account page")
 	case phone.AddKey:
 		line("Purpose", "add a passkey that can sign in as you")
 	default:
-		line("Purpose", cmp.Or(r.Purpose, "sign in"))
-		line("Message", r.Message)
-		line("Scopes", strings.Join(r.Approval.Scopes, ", "))
-		line("Claims", cmp.Or(strings.Join(r.Approval.Claims, ", "), "none"))
+		line("Purpose", cmp.Or(s.Purpose, "sign in"))
+		line("Claims", cmp.Or(strings.Join(s.Claims, ", "), "none"))
+		line("Consent", fmt.Sprintf("for %d days", s.ConsentDays))
 	}
-	if slices.Contains(r.Approval.Claims, phone.ProofClaim) {
+	if s.OfflineAccess {
+		line("Offline", "the app keeps its access for 30 days, even while you are not using it")
+	}
+	if slices.Contains(s.Claims, phone.ProofClaim) {
 		line("Warning", "login_proof reveals your DID and public key, so apps that receive it can link you")
 	}
 }

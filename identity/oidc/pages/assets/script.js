@@ -11,15 +11,20 @@ async function post(url, body) {
   return response.json();
 }
 
-// poll loads the login's page again once the login is no longer waiting.
-async function poll(path) {
+// movedOn loads a login's page again if the login is no longer waiting, and reports whether it did.
+async function movedOn(path) {
   try {
     const response = await fetch(path + "/status");
-    if (response.status < 500 && !(await response.json()).waiting) return location.replace(path);
+    if (response.status >= 500 || (await response.json()).waiting) return false;
   } catch {
-    // The network may come back.
+    return false; // The network may come back.
   }
-  setTimeout(poll, 700, path);
+  location.replace(path);
+  return true;
+}
+
+async function poll(path) {
+  if (!(await movedOn(path))) setTimeout(poll, 700, path);
 }
 
 // ceremony creates a passkey or signs with one. The kind is "create" or "get".
@@ -51,9 +56,11 @@ for (const button of document.querySelectorAll("[data-ceremony]")) {
       await ceremony(button.dataset.ceremony, button.dataset.url);
     } catch (error) {
       console.error(error);
-      problem.hidden = button.disabled = false;
+      const login = button.closest("[data-login]")?.dataset.login; // It may have expired.
+      if (!login || !(await movedOn(login))) problem.hidden = button.disabled = false;
     }
   });
+  if (button.closest("[data-start]")) button.click(); // If the browser insists on a gesture, the button remains.
 }
 
 for (const form of document.querySelectorAll("[data-confirm]")) {
