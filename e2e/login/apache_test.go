@@ -4,7 +4,10 @@ package login
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
+	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
@@ -54,6 +58,8 @@ func (w *world) testApache(t *testing.T) {
 	testkit.Check(t, os.Chmod(dir, 0o755))
 
 	a := w.register(t, oidc.Registration{})
+	testkit.Check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath+"/update",
+		oidc.Update{ID: a.ID, BackchannelLogoutURI: new(a.url() + "/cb?logout=backchannel")}, nil))
 	cmd := exec.CommandContext(t.Context(), program, "-d", dir, "-f", "apache.conf", "-D", "FOREGROUND")
 	cmd.Env = append(a.env(), "ADDRESS="+a.address, "RANDOM_PASSPHRASE="+rand.Text())
 	// Apache removes its shared memory only when it stops by itself, and it then signals its whole process group.
@@ -64,5 +70,32 @@ func (w *world) testApache(t *testing.T) {
 	page := signIn(t, w.alice, subscriber.Visit{URL: a.url() + "/orders", Claims: []string{"name"}})
 	if got := (attributes{page.Header.Get("X-Name"), page.Header.Get("X-Phone")}); page.Body != "your orders" || got != (attributes{Name: "Alice Li"}) {
 		t.Errorf("got %+v and the page %q", got, page.Body)
+	}
+
+	t.Run("back-channel logout", func(t *testing.T) { signOutAtHome(t, a, w.alice, "", w.OpOne.Issuer()) })
+	t.Run("back-channel logout of a visitor", func(t *testing.T) { signOutAtHome(t, a, w.bob, "op-two", w.OpTwo.Issuer()) })
+}
+
+// signOutAtHome checks that a logout at a person's own operator ends Apache's session in that browser, and no other.
+func signOutAtHome(t *testing.T, a *app, who *subscriber.Subscriber, via, home string) {
+	shared, own := subscriber.NewBrowser(nil), subscriber.NewBrowser(nil)
+	signedIn := func(b *subscriber.Browser) bool {
+		return testkit.Must(b.Open(t.Context(), a.url()+"/orders", nil)).Body == "your orders"
+	}
+	for _, b := range []*subscriber.Browser{shared, own} {
+		testkit.Must(who.SignIn(t.Context(), b, subscriber.Visit{URL: a.url() + "/orders", Via: via}))
+	}
+	if !signedIn(shared) {
+		t.Fatal("Apache has no session")
+	}
+	testkit.Must(shared.Open(t.Context(), home+"/logout/confirm", url.Values{}))
+	await(t, t.Context(), func() error {
+		if signedIn(shared) {
+			return errors.New("the session at Apache has not ended")
+		}
+		return nil
+	})
+	if !signedIn(own) {
+		t.Error("the person's other browser has lost its session")
 	}
 }

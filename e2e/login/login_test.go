@@ -45,6 +45,8 @@ func TestClients(t *testing.T) {
 	t.Run("openid-client private_key_jwt", w.testNodeTokens)
 	t.Run("go-oidc", w.testGoOIDC)
 	t.Run("mod_auth_openidc", w.testApache)
+	t.Run("MinIO", w.testMinIO)
+	t.Run("Vault", w.testVault)
 	t.Run("sample app", w.testShop)
 	t.Run("oidc-client-ts", w.testBrowserApp)
 	t.Run("native app", w.testNativeApp)

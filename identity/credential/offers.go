@@ -61,6 +61,12 @@ func (i *Issuer) Offer(ctx context.Context, did, loginKey string) (*Offer, error
 	return &Offer{URL: "openid-credential-offer://?credential_offer=" + url.QueryEscape(string(offer)), Expires: expires}, err
 }
 
+// EndOffer ends a person's unused offer, if it was made with the login key that has this id.
+func EndOffer(tx *store.Tx, did, loginKey string) {
+	tx.Change(`DELETE FROM credential_wallets WHERE did = $1 AND login_key = $2 AND grant_type = $3`,
+		did, loginKey, grantOffer)
+}
+
 // holder returns an active person. Unless loginKey is empty, they must have the key with this id.
 func (i *Issuer) holder(ctx context.Context, did, loginKey string) (*person.Person, error) {
 	p, err := i.cfg.Persons.Get(ctx, did)

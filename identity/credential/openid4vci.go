@@ -56,6 +56,8 @@ func (i *Issuer) Mount(mux *http.ServeMux) {
 	} {
 		mux.Handle(path, http.MaxBytesHandler(i.handler(e), maxRequest))
 	}
+	// RFC 8414 puts the well-known path before the server's own, but some wallets append it.
+	mux.Handle(walletPath+"/.well-known/oauth-authorization-server", i.handler(fixed(server)))
 	mux.Handle("GET "+StatusPath, i)
 }
 

@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"html/template"
@@ -41,15 +40,13 @@ func (p *Provider) mountAccount(mux *http.ServeMux) {
 	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
 }
 
-// openAccount turns an approved session into a visit.
+// openAccount turns an approved session into a visit, which is part of the browser's session.
 func (p *Provider) openAccount(w http.ResponseWriter, r *http.Request, s *session) error {
-	var token string
-	token, s.Secret = s.newToken()
-	s.advance(stateIssued, p.cfg.Now().Add(accountLifetime))
-	if err := p.sessions.save(r.Context(), s); err != nil {
+	token, err := p.issue(w, r, s, accountLifetime)
+	if err != nil {
 		return err
 	}
-	p.setCookie(w, p.siteCookie(accountCookie), token, "/", accountLifetime)
+	p.setCookie(w, p.siteCookie(accountCookie), token, "/", 0)
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil
 }
@@ -59,6 +56,9 @@ func (p *Provider) account(r *http.Request) (*account, error) {
 	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.siteCookie(accountCookie)))
 	if is(err, reason.LoginNotPending) || err == nil && p.sessions.expired(s) {
 		err = reason.New(reason.LoginEnded, "")
+	}
+	if err == nil {
+		err = p.checkBrowser(r.Context(), s)
 	}
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 	if page.Apps, err = p.consentedApps(r, a); err != nil {
 		return err
 	}
-	if page.Browsers, err = p.browsersOf(r, a); err != nil {
+	if page.Browsers, err = p.browsersOf(r.Context(), a); err != nil {
 		return err
 	}
 	if page.SignIns, err = p.signInsOf(r.Context(), a.person.DID); err == nil && p.wallets != nil {
@@ -160,23 +160,24 @@ func (p *Provider) offerCredentials(w http.ResponseWriter, r *http.Request, a *a
 }
 
 // browsersOf lists the browsers in which a person is signed in, or from which an app still has tokens.
-func (p *Provider) browsersOf(r *http.Request, a *account) (list []pages.Browser, err error) {
-	all, err := p.sessions.of(r.Context(), a.person.DID)
+func (p *Provider) browsersOf(ctx context.Context, a *account) (list []pages.Browser, err error) {
+	all, err := p.sessions.of(ctx, a.person.DID)
 	for _, b := range all {
 		if b.Flow != flowBrowser || b.Local == nil || a.person.Key(b.Local.KeyID) == nil {
 			continue
 		}
 		entry := pages.Browser{ID: b.id, KeyKind: a.person.Key(b.Local.KeyID).Kind, SignedIn: time.Unix(b.Local.Time, 0),
-			Current: matches(b.Secret, cookie(r, p.siteCookie(sessionCookie)))}
+			Current: b.id == a.session.Browser}
 		for _, s := range all {
 			if s.Browser != b.id || p.sessions.expired(s) {
 				continue
 			}
+			entry.Outranks = entry.Outranks || !entry.Current && p.outranks(s, a)
 			if app, err := apps.Lookup(p.cfg.Ledger, s.Ask.ClientID); err == nil && !slices.Contains(entry.Origins, app.Origin) {
 				entry.Origins = append(entry.Origins, app.Origin)
 			}
 		}
-		if !p.sessions.expired(b) || len(entry.Origins) > 0 {
+		if !p.sessions.expired(b) || len(entry.Origins) > 0 || entry.Current || entry.Outranks {
 			list = append(list, entry)
 		}
 	}
@@ -185,14 +186,36 @@ func (p *Provider) browsersOf(r *http.Request, a *account) (list []pages.Browser
 
 // endSession signs one of the person's browsers out.
 func (p *Provider) endSession(ctx context.Context, r *http.Request, a *account) error {
-	b, err := p.sessions.get(ctx, r.PostFormValue("session"))
-	if err == nil && b.Flow == flowBrowser && b.DID == a.person.DID {
-		err = p.endBrowser(ctx, b, "by=account")
-	}
-	if is(err, reason.LoginNotPending) {
-		return nil
+	id := r.PostFormValue("session")
+	return p.endBrowsers(ctx, a, "by=account", func(b *session) bool { return b.id == id })
+}
+
+// endBrowsers signs out those of the person's browsers that match, including that of the visit.
+func (p *Provider) endBrowsers(ctx context.Context, a *account, detail string, match func(*session) bool) error {
+	all, err := p.sessions.of(ctx, a.person.DID)
+	for _, b := range all {
+		switch {
+		case err != nil || b.Flow != flowBrowser || !match(b):
+		case b.id == a.session.Browser:
+			err = p.endBrowser(ctx, b, detail)
+		default:
+			err = p.endRemotely(ctx, b, all, a, detail)
+		}
 	}
 	return err
+}
+
+// removeKey removes a key, and signs out the browsers that depend on it. A removal that has to wait ends nothing yet.
+func (p *Provider) removeKey(ctx context.Context, a *account, id string) error {
+	if err := p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, id); err != nil {
+		return err
+	}
+	who, err := p.cfg.Persons.Get(ctx, a.person.DID)
+	if err != nil || who.Key(id) != nil {
+		return err
+	}
+	a.person = who
+	return p.endBrowsers(ctx, a, "by=key-removal", func(b *session) bool { return b.Local != nil && b.Local.KeyID == id })
 }
 
 // consentedApps groups a person's current consents by app.
@@ -235,7 +258,7 @@ func (p *Provider) editKey(ctx context.Context, r *http.Request, a *account) err
 	case a.key.CoolingOff(p.cfg.Now()):
 		return reason.New(reason.KeyCoolingOff, "")
 	case r.PostFormValue("remove") != "":
-		return p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, r.PostFormValue("remove"))
+		return p.removeKey(ctx, a, r.PostFormValue("remove"))
 	case r.PostFormValue("keep") != "":
 		return p.cfg.Persons.KeepKey(ctx, a.person, r.PostFormValue("keep"))
 	}
@@ -243,17 +266,12 @@ func (p *Provider) editKey(ctx context.Context, r *http.Request, a *account) err
 }
 
 func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {
-	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.siteCookie(accountCookie)))
+	b, err := p.lastBrowser(r)
+	if b != nil {
+		err = p.signOutBrowser(w, r, b)
+	}
 	if err == nil {
-		err = p.sessions.delete(r.Context(), s)
+		http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	}
-	if err != nil && !is(err, reason.LoginNotPending) {
-		return err
-	}
-	b, err := p.browser(r)
-	if err = cmp.Or(err, p.signOutBrowser(w, r, b)); err != nil {
-		return err
-	}
-	http.Redirect(w, r, accountPath, http.StatusSeeOther)
-	return nil
+	return err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
 	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/reason"
@@ -143,7 +144,7 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 	a := ask{ClientID: as.ClientID, Scopes: strings.Fields(as.Scopes), Nonce: as.Nonce, Message: as.BindingMessage,
 		RedirectURI: as.RedirectURI, ResponseMode: string(as.ResponseMode), State: as.State, CodeChallenge: as.CodeChallenge}
 	a.Preferred = intersect(acrValues, strings.Fields(form.Get("acr_values")))
-	a.Unverified = app.public() && !strings.HasPrefix(a.RedirectURI, "https://")
+	a.Unverified = app.unverified(a.RedirectURI)
 	for _, name := range []string{"request", "request_uri"} {
 		if form.Get(name) != "" {
 			return a, goidc.NewError(goidc.ErrorCode(name+"_not_supported"), "send the parameters in the request itself")
@@ -171,18 +172,25 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 	if err := a.readFreshness(form, pr.cfg.Now()); err != nil {
 		return a, err
 	}
-	a.Scopes = slices.Compact(slices.Sorted(slices.Values(a.Scopes)))
+	a.Scopes = grantable(slices.Compact(slices.Sorted(slices.Values(a.Scopes))), a.Nonce)
 	switch {
 	case len(a.State) > 4096 || len(a.Nonce) > 512 || len(a.CodeChallenge) > 128:
 		return a, invalidRequest("state, nonce or code_challenge is too long")
-	case a.Nonce == "" && slices.Contains(a.Scopes, phone.ProofClaim):
-		return a, invalidRequest("the scope login_proof needs a nonce")
 	case len(a.Message) > 140 || !displayPattern.MatchString(a.Message):
 		return a, goidc.NewError(goidc.ErrorCodeInvalidBindingMessage, "binding_message must be one line of at most 140 bytes")
 	case len(slices.DeleteFunc(slices.Clone(a.Scopes), purposePattern.MatchString)) < len(a.Scopes)-1:
 		return a, goidc.NewError(goidc.ErrorCodeInvalidScope, "a request can state only one purpose")
 	}
 	return a, nil
+}
+
+// grantable removes the scopes that a request cannot get, as RFC 6749, section 3.3, allows. A proof needs a nonce, and
+// Number Verification rules out a refresh token.
+func grantable(scopes []string, nonce string) []string {
+	verifies := camara.VerifiesNumber(scopes)
+	return slices.DeleteFunc(scopes, func(scope string) bool {
+		return scope == phone.ProofClaim && nonce == "" || scope == scopeOffline && verifies
+	})
 }
 
 // resourcesOf returns the values of the parameter resource (RFC 8707). Each must lie in one of these origins, so that no
@@ -205,6 +213,8 @@ type hint struct {
 	Subject  string `json:"sub"`
 	ClientID string `json:"aud"`
 	AuthTime int64  `json:"auth_time"` // only ID tokens have it
+
+	SessionID string `json:"sid"` // empty after a login without a browser
 }
 
 // idTokenHint verifies one of the provider's ID tokens, or returns nil. The token may have expired.

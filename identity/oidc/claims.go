@@ -111,6 +111,7 @@ type release struct {
 	Proof        *login.Proof       `json:"proof,omitempty"`
 	Line         *camara.Line       `json:"line,omitempty"`          // for the CAMARA APIs
 	Seed         string             `json:"seed,omitempty"`          // for another operator; see Provider.subject
+	SessionID    string             `json:"sid,omitempty"`           // for another operator
 	Statement    *numbers.Statement `json:"statement,omitempty"`     // for another operator, with a ported number
 	NumberSalt   string             `json:"number_salt,omitempty"`   // for another operator, with a number of the home operator's range
 	FormerOwners []numbers.Owner    `json:"former_owners,omitempty"` // for another operator, with a recycled number

@@ -31,14 +31,16 @@ var hostPattern = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
 type Registration struct {
 	Name string `json:"name"`           // shown to people; at most 100 bytes
 	Kind string `json:"kind,omitempty"` // apps.Server, which is the default, apps.Browser or apps.Native
-	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A native
-	// app may also redirect to a private-use scheme or a loopback address.
+	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A server
+	// or native app may also redirect to a loopback address, and a native app to a private-use scheme.
 	Origin string `json:"origin,omitempty"`
 	// Sector is the host from which sub derives, so apps with one sector share their users. The default is Origin's host.
 	Sector                 string   `json:"sector,omitempty"`
 	RedirectURIs           []string `json:"redirect_uris,omitempty"`
 	PostLogoutRedirectURIs []string `json:"post_logout_redirect_uris,omitempty"`
 	CIBA                   bool     `json:"ciba,omitempty"` // whether the app may start logins over the back channel
+	// BackchannelLogoutURI receives a logout token when a person signs out. It must be in the app's origin.
+	BackchannelLogoutURI string `json:"backchannel_logout_uri,omitempty"`
 	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
 	SIMSwap bool `json:"sim_swap,omitempty"`
 	// Exempt lets the operator's own subscribers sign in although the app's site serves no file, as an intranet app needs.
@@ -85,15 +87,29 @@ func onDevice(u *url.URL) bool {
 		u.Scheme == "http" && u.User == nil && slices.Contains([]string{"127.0.0.1", "::1", "localhost"}, u.Hostname())
 }
 
+// offOrigin reports whether an app may redirect to a URI although it is outside the app's origin. A server app may use
+// a loopback address for its command line, which passes the code on to the server.
+func (r *Registration) offOrigin(u *url.URL) bool {
+	return onDevice(u) && (r.Kind == apps.Native || r.Kind == apps.Server && u.Scheme == "http")
+}
+
+// unverified reports whether any program on the person's device could receive the code at a redirect URI, and use it.
+func (r *Registration) unverified(uri string) bool {
+	u, err := url.Parse(uri)
+	return err == nil && onDevice(u) && (r.public() || originOf(u) != r.Origin)
+}
+
 // checkRedirects checks that the app's origin covers every address to which the provider may send a browser. It takes a
-// missing origin from the first of them.
+// missing origin from the first of them, and from a server's loopback address only if there is no other.
 func (r *Registration) checkRedirects() error {
+	var loopback string
 	for _, uri := range slices.Concat(r.RedirectURIs, r.PostLogoutRedirectURIs) {
 		u, err := url.Parse(uri)
 		switch {
 		case err != nil || strings.Contains(uri, "#") || len(uri) > 1000:
 			return reason.New(reason.BadApp, "the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri)
-		case r.Kind == apps.Native && onDevice(u):
+		case r.offOrigin(u):
+			loopback = cmp.Or(loopback, originOf(u))
 			continue
 		case originOf(u) == "":
 			return reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; "+
@@ -103,6 +119,20 @@ func (r *Registration) checkRedirects() error {
 			return reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; "+
 				"register another app with the same sector for it", uri, r.Origin)
 		}
+	}
+	if r.Kind == apps.Server {
+		r.Origin = cmp.Or(r.Origin, loopback)
+	}
+	return nil
+}
+
+// checkLogoutURI checks that logout tokens go only to the app's own origin.
+func (r *Registration) checkLogoutURI() error {
+	uri := r.BackchannelLogoutURI
+	u, err := url.Parse(uri)
+	if uri != "" && (err != nil || originOf(u) != r.Origin || strings.Contains(uri, "#") || len(uri) > 1000) {
+		return reason.New(reason.BadApp, "the back-channel logout URI %.100q must be in the app's origin %s, "+
+			"and have at most 1000 bytes and no fragment", uri, r.Origin)
 	}
 	return nil
 }
@@ -136,7 +166,7 @@ func (r *Registration) normalise() error {
 		slices.ContainsFunc(r.JWKS.Keys, func(k jose.JSONWebKey) bool { return !k.IsPublic() || !k.Valid() })):
 		return reason.New(reason.BadApp, "the key set must have 1 to %d public keys and no private key", maxClientItems)
 	}
-	return nil
+	return r.checkLogoutURI()
 }
 
 // client returns one of the operator's apps for a login or a token. It fails with reason.UnknownApp or reason.AppUnproved.

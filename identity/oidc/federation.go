@@ -56,7 +56,8 @@ type Directory interface {
 // A visit refers to a login at the person's home operator.
 type visit struct {
 	Operator string `json:"operator"`
-	Ticket   string `json:"ticket"` // useless without this operator's token key
+	Ticket   string `json:"ticket"`  // useless without this operator's token key
+	Session  string `json:"session"` // a hash of the sid that the home operator gave
 }
 
 // A referral asks the home operator to sign a person in.
@@ -251,7 +252,8 @@ func (p *Provider) approveVisitor(ctx context.Context, s *session) error {
 		s.Refusal, _ = reason.CodeOf(unmet)
 		return nil
 	}
-	s.DID, s.Scopes, s.authTime = released.DID, grantedScopes(s.Ask.Scopes, released.Claims), released.AuthTime
+	s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
+	s.Remote.Session = p.target("sid " + released.SessionID)
 	s.advance(stateApproved, p.cfg.Now().Add(answerLifetime))
 	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator)
 	return nil
@@ -275,7 +277,7 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 	if err != nil {
 		return out, err
 	}
-	released.Seed = s.Subject
+	released.Seed, released.SessionID = s.Subject, p.sessionID(s.Browser, "operator "+from.Name)
 	out.JWT, err = p.seal(typeRelease, from.Name, releaseResponse{q.Challenge, released})
 	return out, err
 }

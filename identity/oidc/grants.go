@@ -256,6 +256,16 @@ func (pr *protocol) inspect(ctx context.Context, s *session) error {
 	return err
 }
 
+// idToken returns the claims that the provider adds to the request's ID token.
+func (pr *protocol) idToken(ctx context.Context, _ *goidc.Grant) map[string]any {
+	x := exchangeOf(ctx)
+	claims := x.release.idToken()
+	if x.session.Browser != "" {
+		claims["sid"] = pr.sessionID(x.session.Browser, x.appID)
+	}
+	return claims
+}
+
 // userinfo returns the claims within the scope of the request's access token, which a refresh may have narrowed.
 func (pr *protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
 	x := exchangeOf(ctx)

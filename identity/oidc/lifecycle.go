@@ -82,6 +82,7 @@ type Update struct {
 	Name                   string    `json:"name,omitempty"`
 	RedirectURIs           *[]string `json:"redirect_uris,omitempty"`
 	PostLogoutRedirectURIs *[]string `json:"post_logout_redirect_uris,omitempty"`
+	BackchannelLogoutURI   *string   `json:"backchannel_logout_uri,omitempty"`
 	CIBA                   *bool     `json:"ciba,omitempty"`
 	SIMSwap                *bool     `json:"sim_swap,omitempty"`
 	Exempt                 *bool     `json:"exempt,omitempty"`
@@ -92,6 +93,7 @@ func (u *Update) apply(r *clientRecord) error {
 	r.Name, r.IDTokenAlg = cmp.Or(u.Name, r.Name), cmp.Or(u.IDTokenAlg, r.IDTokenAlg)
 	r.RedirectURIs = *cmp.Or(u.RedirectURIs, &r.RedirectURIs)
 	r.PostLogoutRedirectURIs = *cmp.Or(u.PostLogoutRedirectURIs, &r.PostLogoutRedirectURIs)
+	r.BackchannelLogoutURI = *cmp.Or(u.BackchannelLogoutURI, &r.BackchannelLogoutURI)
 	r.CIBA, r.SIMSwap, r.Exempt = *cmp.Or(u.CIBA, &r.CIBA), *cmp.Or(u.SIMSwap, &r.SIMSwap), *cmp.Or(u.Exempt, &r.Exempt)
 	return r.normalise()
 }

@@ -8,10 +8,13 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -37,7 +40,7 @@ func (p *Provider) readLogout(r *http.Request) (page pages.Logout, h *hint, err 
 		if h = p.idTokenHint(token); h == nil || h.ClientID != cmp.Or(page.ClientID, h.ClientID) {
 			return bad("id_token_hint must be an ID token of this app, signed with a key that is still published")
 		}
-		page.ClientID = h.ClientID
+		page.ClientID, page.IDToken = h.ClientID, token
 	}
 	if page.ClientID == "" && page.RedirectURI == "" {
 		return page, nil, nil
@@ -53,33 +56,39 @@ func (p *Provider) readLogout(r *http.Request) (page pages.Logout, h *hint, err 
 }
 
 // logout signs a browser out. Any site can send the browser here, so the person must confirm unless the request has an
-// ID token of the current session. Only the confirmation, which is protected against other sites, arrives by POST.
+// ID token of the browser's session. Only the confirmation, which is protected against other sites, arrives by POST.
+//
+// It also ends the session that the ID token names, because the browser may have lost its cookies since that login.
 func (p *Provider) logout(w http.ResponseWriter, r *http.Request) error {
 	page, h, err := p.readLogout(r)
 	if err != nil {
 		return err
 	}
-	b, err := p.browser(r)
+	own, err := p.lastBrowser(r)
 	if err != nil {
 		return err
 	}
-	if b != nil && r.Method != http.MethodPost {
-		var subject string
-		if h != nil && h.AuthTime >= b.Since {
-			if subject, err = p.subject(r.Context(), b.DID, b.Local != nil, "", h.ClientID); err != nil {
-				return err
-			}
-		}
-		if h == nil || h.Subject != subject {
-			p.pages.Render(w, r, http.StatusOK, page)
-			return nil
+	var named *session
+	if h != nil {
+		if named, err = p.browserByID(r.Context(), p.browserID(h.SessionID, h.ClientID)); err != nil {
+			return err
 		}
 	}
-	switch err := p.signOutBrowser(w, r, b); {
+	browsers := slices.DeleteFunc([]*session{own, named}, func(b *session) bool { return b == nil })
+	if len(browsers) == 2 && own.id == named.id {
+		browsers = browsers[:1]
+	} else if len(browsers) > 0 && r.Method != http.MethodPost {
+		p.pages.Render(w, r, http.StatusOK, page)
+		return nil
+	}
+	switch err := p.signOutBrowser(w, r, browsers...); {
 	case is(err, reason.HomeUnavailable):
-		p.pages.Render(w, r, http.StatusServiceUnavailable, pages.Message{Topic: "still-signed-in", Detail: err.Error()})
+		message := pages.Message{Topic: "still-signed-in", Detail: err.Error()}
+		p.pages.Render(w, r, http.StatusServiceUnavailable, message)
 	case err != nil:
 		return err
+	case page.RedirectURI == "" && len(browsers) == 0:
+		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "no-session", Detail: page.Detail})
 	case page.RedirectURI == "":
 		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "signed-out", Detail: page.Detail})
 	case page.State == "":
@@ -90,29 +99,77 @@ func (p *Provider) logout(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// signOutBrowser ends a browser's session, which may be nil, and its visit to the account page. A visitor's session at
-// home ends too. The error reason.HomeUnavailable means that only this last step has failed.
-func (p *Provider) signOutBrowser(w http.ResponseWriter, r *http.Request, b *session) error {
-	p.setCookie(w, p.siteCookie(accountCookie), "", "/", -time.Second)
-	if b == nil {
-		return nil
-	}
+// signOutBrowser ends sessions at their browser's request, and deletes its cookies. A visitor's session at home ends
+// too. The error reason.HomeUnavailable means that only this last step has failed, and that it stays queued.
+func (p *Provider) signOutBrowser(w http.ResponseWriter, r *http.Request, browsers ...*session) error {
 	ctx := context.WithoutCancel(r.Context())
-	if err := p.endBrowser(ctx, b, "by=browser"); err != nil {
-		return err
+	for _, b := range browsers {
+		if err := p.endBrowser(ctx, b, "by=browser"); err != nil {
+			return err
+		}
 	}
-	p.setCookie(w, p.siteCookie(sessionCookie), "", "/", -time.Second)
-	if b.Remote != nil && p.askHome(ctx, b.Remote.Operator, question{remoteLogoutPath, typeLogout, typeLoggedOut},
-		inquiry{Ticket: b.Remote.Ticket}, new(struct{})) != nil {
-		return reason.New(reason.HomeUnavailable, "%s", b.Remote.Operator)
+	for _, kind := range []string{sessionCookie, lastCookie, accountCookie} {
+		p.setCookie(w, p.siteCookie(kind), "", "/", -time.Second)
+	}
+	for _, b := range browsers {
+		if b.Remote != nil && p.signOutAtHome(ctx, b.Remote) != nil {
+			return reason.New(reason.HomeUnavailable, "%s", b.Remote.Operator)
+		}
 	}
 	return nil
 }
 
-// endBrowser ends a browser's session, and with it the tokens that depend on it.
+// signOutAtHome ends the session in which a visitor signed in at their home operator.
+func (p *Provider) signOutAtHome(ctx context.Context, v *visit) error {
+	q := question{remoteLogoutPath, typeLogout, typeLoggedOut}
+	return p.askHome(ctx, v.Operator, q, inquiry{Ticket: v.Ticket}, new(struct{}))
+}
+
+// endBrowser ends a browser's session, and with it the tokens and the visits to the account page that depend on it.
 func (p *Provider) endBrowser(ctx context.Context, b *session, detail string) error {
-	b.outcome = &audittrail.Event{Actor: "person:" + b.DID, Action: "person.logout", Target: "person:" + b.DID, Result: audittrail.OK, Detail: detail}
+	p.announceLogout(b, detail)
 	return p.sessions.delete(ctx, b)
+}
+
+// announceLogout makes the next write of a browser's session record a logout, and queue its notices. An offer of
+// credentials that the browser may be showing ends too.
+func (p *Provider) announceLogout(b *session, detail string) {
+	who := "person:" + b.DID
+	b.outcome = &audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
+	b.effect = func(tx *store.Tx) {
+		all, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, p.cfg.Now().UnixMilli(), b.DID)
+		tx.Fail(err)
+		p.queueNotices(tx, b.DID, logoutNotices(b, all))
+		for _, s := range all {
+			if s.Browser == b.id && s.Flow == flowAccount {
+				credential.EndOffer(tx, b.DID, s.Local.KeyID)
+			}
+		}
+	}
+}
+
+// endRemotely signs a browser out from the account page, given all of the person's sessions.
+//
+// The visit a and the visits that outrank it stay. Their browser keeps its session, but that session signs nobody in
+// any more and loses its logins.
+func (p *Provider) endRemotely(ctx context.Context, b *session, all []*session, a *account, detail string) error {
+	stays := func(s *session) bool { return s.Browser == b.id && (s.id == a.session.id || p.outranks(s, a)) }
+	if !slices.ContainsFunc(all, stays) {
+		return p.endBrowser(ctx, b, detail)
+	}
+	p.announceLogout(b, detail)
+	b.Deadline = p.cfg.Now()
+	if err := p.sessions.save(ctx, b); err != nil {
+		return err
+	}
+	for _, s := range all {
+		if s.Browser == b.id && !stays(s) && !slices.Contains(s.Scopes, scopeOffline) {
+			if err := p.sessions.delete(ctx, s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // logoutForOperator ends the browser session in which a subscriber signed in to another operator's app.
@@ -124,8 +181,9 @@ func (p *Provider) logoutForOperator(ctx context.Context, in envelope) (out enve
 	}
 	s, err := p.sessions.bySecret(ctx, flowOperator, q.Ticket)
 	if err == nil && s.Ask.Operator == from.Name {
-		if s, err = p.sessions.get(ctx, s.Browser); err == nil && s.Flow == flowBrowser {
-			err = p.endBrowser(ctx, s, "by="+from.Name)
+		var b *session
+		if b, err = p.browserByID(ctx, s.Browser); b != nil {
+			err = p.endBrowser(ctx, b, "by="+from.Name)
 		}
 	}
 	if err != nil && !is(err, reason.LoginNotPending) {

@@ -113,6 +113,7 @@ type Provider struct {
 	sites     *site.Checker
 	numbers   *numbers.Service
 	prompts   *prompts
+	couriers  couriers
 	quotas    atomic.Pointer[[]daemon.Quota] // see copyNotices
 }
 
@@ -170,6 +171,7 @@ func (p *Provider) routes() *http.ServeMux {
 	mux.Handle("POST "+phone.AnswersPath, serveJSON(p, p.answerFromPhone))
 	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
 	mux.Handle("POST "+remoteLogoutPath, serveJSON(p, p.logoutForOperator))
+	mux.Handle("POST "+visitsEndedPath, serveJSON(p, p.endVisits))
 	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
 	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
 	mux.Handle("POST "+statementsPath, serveJSON(p, p.issueStatements))
@@ -233,6 +235,11 @@ func (p *Provider) Run(ctx context.Context) {
 			return err
 		})
 	})
+	sites.Go(func() {
+		defer p.couriers.running.Wait()
+		<-maintained
+		daemon.Every(ctx, p.cfg.Logger, "send the notices of logouts", 500*time.Millisecond, p.dispatchNotices)
+	})
 	copiers := map[string]*numbers.Copier{}
 	copyNotices := func(ctx context.Context) error { return p.copyNotices(ctx, copiers) }
 	sites.Go(func() {
@@ -255,7 +262,7 @@ func (p *Provider) Maintain(ctx context.Context) error {
 	if err := p.loadKeys(ctx); err != nil {
 		return fmt.Errorf("rotating the token keys: %w", err)
 	}
-	for _, table := range []string{"oidc_sessions", "oidc_assertions", "disclosure_referrals"} {
+	for _, table := range []string{"oidc_sessions", "oidc_assertions", "oidc_logouts", "disclosure_referrals"} {
 		err := p.writer.Drain(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
 			p.cfg.Now().UnixMilli())
 		if err != nil {

@@ -100,7 +100,6 @@ func TestCIBA(t *testing.T) {
 	expect(t, alice.Deny(t.Context(), alice.request()), reason.Accepted)
 	has(t, shop.poll(denied), "error", "access_denied")
 	has(t, shop.ask(bobNumber, "openid"), "error", "unknown_user_id")
-	has(t, shop.ask(aliceNumber, "openid login_proof"), "error", "invalid_request")
 	has(t, shop.ask(aliceNumber, "openid dpv:Marketing dpv:Advertising"), "error", "invalid_scope")
 	has(t, shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "binding_message", "a\x1b[2J"),
 		"error", "invalid_binding_message")

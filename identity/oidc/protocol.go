@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/camara"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
 )
 
 const (
@@ -85,7 +86,7 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 func newProtocol(p *Provider) (*protocol, error) {
 	pr := &protocol{Provider: p}
 	scopes := []goidc.Scope{goidc.ScopeOpenID, goidc.NewScope(scopeOffline)}
-	claims := []string{"sub", "acr", "auth_time", "key_changed_at", "consent", "home_operator"}
+	claims := []string{"sub", "sid", "acr", "auth_time", "key_changed_at", "consent", "home_operator"}
 	for _, c := range choices {
 		if scopes[len(scopes)-1].ID != c.scope {
 			scopes = append(scopes, goidc.NewScope(c.scope))
@@ -176,7 +177,7 @@ func (pr *protocol) tokenOptions() []provider.Option {
 		// The subject of a grant is pairwise already.
 		provider.WithSubjectIdentifiers([]goidc.SubIdentifierType{goidc.SubIdentifierPairwise},
 			provider.WithPairwiseSubjectFunc(func(_ context.Context, sub string, _ *goidc.Client) string { return sub })),
-		provider.WithIDTokenClaims(func(ctx context.Context, _ *goidc.Grant) map[string]any { return exchangeOf(ctx).release.idToken() }),
+		provider.WithIDTokenClaims(pr.idToken),
 		provider.WithUserInfoClaims(pr.userinfo),
 		provider.WithTokenRevocation(func(context.Context, *goidc.Client) bool { return true },
 			provider.WithTokenRevocationRevokeGrantOnAccessToken()),
@@ -202,7 +203,8 @@ func (pr *protocol) describe() error {
 		return fmt.Errorf("reading the discovery document: %w", err)
 	}
 	delete(document, "registration_endpoint")
-	document["scopes_supported"] = slices.DeleteFunc(strings.Fields(pr.scopes), func(id string) bool { return id == "dpv" })
+	document["scopes_supported"] = slices.DeleteFunc(strings.Fields(pr.scopes), specialScope)
+	document["backchannel_logout_supported"], document["backchannel_logout_session_supported"] = true, true
 	document["ui_locales_supported"] = pages.Languages()
 	document["end_session_endpoint"] = pr.cfg.Issuer + logoutPath
 	document["request_parameter_supported"], document["request_uri_parameter_supported"] = false, false
@@ -211,6 +213,13 @@ func (pr *protocol) describe() error {
 		goidc.AuthnMethodSecretPost, goidc.AuthnMethodPrivateKeyJWT}
 	pr.discovery, err = json.Marshal(document)
 	return err
+}
+
+// specialScope reports whether the discovery document leaves a scope out. Some clients ask for every scope that it
+// lists, and these scopes would end single sign-on for them, or reveal what they never read.
+func specialScope(id string) bool {
+	return id == "dpv" || id == phone.ProofClaim ||
+		slices.ContainsFunc(camaraChoices, func(c choice) bool { return c.scope == id })
 }
 
 func (pr *protocol) mount(mux *http.ServeMux) {

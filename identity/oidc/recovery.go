@@ -61,9 +61,17 @@ func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) 
 			failures = append(failures, p.cfg.Persons.RemoveOwnKey(ctx, did, a.key, id))
 		}
 	}
+	if who, err := p.cfg.Persons.Get(ctx, did); err == nil { // A visit with a removed key outranks nobody.
+		a.person = who
+	}
 	all, err := p.sessions.of(ctx, did)
+	for _, b := range all { // The browsers come first, because their notices name their logins.
+		if b.Flow == flowBrowser {
+			failures = append(failures, p.endRemotely(ctx, b, all, a, "by=lost-phone"))
+		}
+	}
 	for _, s := range all {
-		if s.id != a.session.id && !p.outranks(s, a) {
+		if s.Flow != flowBrowser && s.id != a.session.id && !p.outranks(s, a) {
 			failures = append(failures, p.sessions.delete(ctx, s))
 		}
 	}
@@ -74,7 +82,7 @@ func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) 
 // outranks reports whether a session is a visit to the account page with a stronger key than that of a. Such a visit
 // stays, or a thief could keep signing the person out until the cooling-off period is over.
 func (p *Provider) outranks(s *session, a *account) bool {
-	if s.Flow != flowAccount || s.Local == nil {
+	if s.Flow != flowAccount || s.Local == nil || p.sessions.expired(s) {
 		return false
 	}
 	key, now := a.person.Key(s.Local.KeyID), p.cfg.Now()

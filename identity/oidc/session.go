@@ -63,9 +63,9 @@ type session struct {
 	purgeAt   time.Time
 	outcome   *audittrail.Event // for the audit trail, with the next save
 	companion *session          // a browser's session to store with the next save
+	effect    func(*store.Tx)   // further statements for the next save
 	event     func(*store.Tx)   // queues an event for the webhook when the session is first stored
 	language  string            // of the browser, for that event
-	authTime  int64             // as a visitor's home operator reported it
 
 	Flow     flow      `json:"flow"`
 	State    state     `json:"state"`
@@ -87,7 +87,6 @@ type session struct {
 
 	Refusal reason.Code `json:"refusal,omitempty"` // why the session was denied, unless the person denied it
 	Browser string      `json:"browser,omitempty"` // the id of the session of the login's browser
-	Since   int64       `json:"since,omitempty"`   // in a browser's session: its first auth_time
 
 	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or cookie
 	Refresh []byte `json:"refresh,omitempty"` // hash of the current refresh token
@@ -208,18 +207,21 @@ func (s *session) columns() ([]any, error) {
 		store.Nullable(s.sender)}, err
 }
 
-// sideEffects returns the function that writes a session's outcome and companion, or nil if it has neither.
+// sideEffects returns the function that writes a session's outcome, companion and effect, or nil if it has none.
 func (t *sessions) sideEffects(s *session) (_ func(*store.Tx), err error) {
 	var companion []any
 	if s.companion != nil {
 		companion, err = s.companion.columns()
-	} else if s.outcome == nil || t.trail == nil {
+	} else if s.effect == nil && (s.outcome == nil || t.trail == nil) {
 		return nil, nil
 	}
 	return func(tx *store.Tx) {
 		if companion != nil { // An ended session has no DID, so it stays ended.
 			tx.Change(insertSession+` ON CONFLICT (id) DO UPDATE SET data = excluded.data, purge_at = excluded.purge_at
 				WHERE oidc_sessions.did = excluded.did`, companion...)
+		}
+		if s.effect != nil {
+			s.effect(tx)
 		}
 		if s.outcome != nil {
 			t.trail.Record(tx, *s.outcome)
@@ -253,7 +255,7 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	s.version, s.outcome, s.companion = s.version+1, nil, nil
+	s.version, s.outcome, s.companion, s.effect = s.version+1, nil, nil, nil
 	return nil
 }
 

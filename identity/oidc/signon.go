@@ -26,6 +26,7 @@ import (
 // Kinds of cookies for siteCookie.
 const (
 	sessionCookie = "session" // the secret of the browser's session; it ends when the browser closes
+	lastCookie    = "last"    // the id of that session; it outlasts a restart, but signs nobody in
 	marksCookie   = "apps"    // a mark for each of the last maxMarks consents that were approved in this browser
 	bindingCookie = "browser" // a random value that ties logins to this browser; see Provider.bind
 	knownCookie   = "known"   // see Provider.knownMark
@@ -60,6 +61,49 @@ func (p *Provider) browser(r *http.Request) (*session, error) {
 		return nil, nil
 	}
 	return b, err
+}
+
+// browserByID returns a browser's session, or nil if it has ended.
+func (p *Provider) browserByID(ctx context.Context, id string) (*session, error) {
+	b, err := p.sessions.get(ctx, id)
+	if is(err, reason.LoginNotPending) || err == nil && b.Flow != flowBrowser {
+		return nil, nil
+	}
+	return b, err
+}
+
+// lastBrowser is like browser, but also finds the session of a browser that has been restarted. Apps keep their
+// sessions across a restart, so a logout or another person's login must still end it.
+func (p *Provider) lastBrowser(r *http.Request) (*session, error) {
+	if b, err := p.browser(r); b != nil || err != nil {
+		return b, err
+	}
+	return p.browserByID(r.Context(), cookie(r, p.siteCookie(lastCookie)))
+}
+
+// continues reports whether a login belongs in a browser's session: it is by the same person, and a visitor has made
+// it in the same session at home.
+func (s *session) continues(b *session) bool {
+	if s.Remote == nil || b.Remote == nil {
+		return s.DID == b.DID && s.Remote == b.Remote
+	}
+	return s.DID == b.DID && s.Remote.Operator == b.Remote.Operator && s.Remote.Session == b.Remote.Session
+}
+
+// browserFor returns the session that an approved login joins. A browser has one session, so any other ends first.
+func (p *Provider) browserFor(r *http.Request, s *session) (*session, error) {
+	b, err := p.lastBrowser(r)
+	if err != nil || b != nil && s.continues(b) {
+		return b, err
+	}
+	if b != nil {
+		if err := p.endBrowser(r.Context(), b, "by=login"); err != nil {
+			return nil, err
+		}
+	}
+	b = p.sessions.draft(flowBrowser, ask{})
+	b.DID = s.DID
+	return b, nil
 }
 
 // enter starts a login for an app. It shows the sign-in page unless the browser's session counts. The number is the app's
@@ -172,23 +216,17 @@ func (p *Provider) issue(w http.ResponseWriter, r *http.Request, s *session, lif
 	if s.Browser != "" {
 		return secret, p.sessions.save(r.Context(), s)
 	}
-	b, err := p.browser(r)
+	b, err := p.browserFor(r, s)
 	if err != nil {
 		return "", err
-	}
-	if b == nil || b.DID != s.DID {
-		b = p.sessions.draft(flowBrowser, ask{})
-		b.DID, b.Since = s.DID, s.authTime
-		if s.Local != nil {
-			b.Since = s.Local.Time
-		}
 	}
 	b.Local, b.Remote, b.AskedAt = nil, s.Remote, s.AskedAt
 	if s.Local != nil {
 		b.Local = &approval{KeyID: s.Local.KeyID, ACR: s.Local.ACR, Time: s.Local.Time}
 	}
 	var token string
-	if s.Local != nil || b.Secret == nil { // A visitor's cookie signs nobody in, and several tabs may be using it.
+	// A visitor's cookie stays, because it signs nobody in and several tabs may be using it.
+	if s.Local != nil || !matches(b.Secret, cookie(r, p.siteCookie(sessionCookie))) {
 		token, b.Secret = b.newToken()
 	}
 	b.advance(stateIssued, s.AskedAt.Add(browserLifetime))
@@ -200,7 +238,8 @@ func (p *Provider) issue(w http.ResponseWriter, r *http.Request, s *session, lif
 	if token != "" {
 		p.setCookie(w, p.siteCookie(sessionCookie), token, "/", 0)
 	}
-	if s.Local != nil {
+	p.setCookie(w, p.siteCookie(lastCookie), b.id, "/", b.purgeAt.Sub(s.AskedAt))
+	if s.Local != nil && s.Local.ConsentID != "" {
 		mark := p.mark(s.Local.ConsentID)
 		marks := append(slices.DeleteFunc(p.marks(r), func(m string) bool { return m == mark }), mark)
 		p.setCookie(w, p.siteCookie(marksCookie), strings.Join(marks[max(0, len(marks)-maxMarks):], "."), "/", phone.ConsentLifetime*time.Second)
@@ -208,13 +247,15 @@ func (p *Provider) issue(w http.ResponseWriter, r *http.Request, s *session, lif
 	return secret, nil
 }
 
-// checkBrowser fails with reason.LoginEnded if a login's browser has signed out. Offline access outlasts that.
+// checkBrowser fails with reason.LoginEnded if a login's browser has signed out. Offline access outlasts that, once the
+// app has redeemed its code.
 func (p *Provider) checkBrowser(ctx context.Context, s *session) error {
-	if s.Browser == "" || slices.Contains(s.Scopes, scopeOffline) {
+	offline := slices.Contains(s.Scopes, scopeOffline) && (s.Flow != flowCode || s.State == stateRedeemed)
+	if s.Browser == "" || offline {
 		return nil
 	}
-	b, err := p.sessions.get(ctx, s.Browser)
-	if is(err, reason.LoginNotPending) || err == nil && b.State == stateEnded {
+	b, err := p.browserByID(ctx, s.Browser)
+	if b == nil && err == nil {
 		return reason.New(reason.LoginEnded, "the person has signed out")
 	}
 	return err

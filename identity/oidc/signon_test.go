@@ -3,7 +3,6 @@ package oidc
 import (
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -199,10 +198,12 @@ func TestAccountPageEndsSessions(t *testing.T) {
 		}
 		b := openAccount(v.who, aliceNumber)
 		b.shows(t, http.StatusOK, "Another browser")
-		id := regexp.MustCompile(`name="session" value="(\w+)"`).FindStringSubmatch(b.body)[1]
+		id := otherBrowser(b)
 		openAccount(home.enrol(bobNumber, "Bob"), bobNumber).submit("end-session", "session", id)
 		v.silently()
-		b.submit("end-session", "session", id).shows(t, http.StatusOK, `id="no-browsers"`)
+		if b.submit("end-session", "session", id); strings.Contains(b.body, "Another browser") {
+			t.Error("the page still lists the browser")
+		}
 		v.needsApproval()
 		has(t, v.refresh(tokens), "error", "invalid_grant")
 	})

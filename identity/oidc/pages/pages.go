@@ -132,6 +132,7 @@ type Browser struct {
 	SignedIn    time.Time
 	Origins     []string // of the apps that the person has used there
 	Current     bool     // it is the browser that shows the page
+	Outranks    bool     // its account page is open with a stronger key, and stays open after a sign-out
 }
 
 // An App is an app with the consents that the person has given to it.
@@ -182,6 +183,7 @@ type FormPost struct {
 // Logout asks the person whether to sign out. Its form repeats the app's parameters.
 type Logout struct {
 	ClientID, RedirectURI, State string
+	IDToken                      string
 	Detail                       string // what is wrong with the app's request; it is not translated
 }
 

@@ -238,6 +238,15 @@ func testPeer(g *gate) {
 	g.verify(present(batch[3], object{"age_over_18": true}), 0, "", "--require", "age_over_18=true")
 	peer(false, "invalid_grant", "accept", offer)
 
-	g.run(0, "Revoked 14", "revoke", g.phone)
+	// Sphereon's client finds the authorization server in another way.
+	link := g.run(0, "openid-credential-offer://", "offer", g.phone)
+	out, err := exec.Command(node, "testdata/peer/sphereon.js", link).CombinedOutput()
+	if err != nil {
+		g.t.Fatalf("Sphereon's client: %v\n%s", err, out)
+	}
+	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
+	g.verify(present([]byte(lines[len(lines)-1]), object{"name": true}), 0, "Alice Wang")
+
+	g.run(0, "Revoked 15", "revoke", g.phone)
 	peer(false, "Status is not valid", "scan", scan)
 }

@@ -28,6 +28,8 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 	cmd.Flags().StringVar(&r.Name, "name", "", "the name that people see below the app's host")
 	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated")
 	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
+	cmd.Flags().StringVar(&r.BackchannelLogoutURI, "backchannel-logout", "",
+		"the URI at which the app learns that a person has signed out")
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
 	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in although the app's site serves no list of apps")
@@ -44,7 +46,8 @@ func newAppRegister() *cobra.Command {
 once the app's site serves the file that this command prints. The client secret is shown only once. An app with --jwks
 authenticates with private_key_jwt and gets no secret.
 
-All redirect URIs must have the app's origin. A native app may also use a private-use scheme or a loopback address.`,
+All redirect URIs must have the app's origin. A server or native app may also use a loopback address, and a
+native app a private-use scheme.`,
 		Example: `  quorate app register --name "Demo shop" --redirect http://localhost:3000/cb --ciba --json`,
 	}, signin.AppsPath, &r, func([]string) error { return readKeySet(jwks, &r.JWKS) }, showApp)
 	changeableAppFlags(cmd, &r)
@@ -87,6 +90,7 @@ must list a new name first. An app's kind, origin and sector cannot change: regi
 		u = oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
 			SIMSwap: ifGiven(cmd, "sim-swap", r.SIMSwap), Exempt: ifGiven(cmd, "exempt", r.Exempt),
 			RedirectURIs: uris("redirect", r.RedirectURIs), PostLogoutRedirectURIs: uris("post-logout-redirect", r.PostLogoutRedirectURIs)}
+		u.BackchannelLogoutURI = ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI)
 		return nil
 	}, showApp)
 }
@@ -145,7 +149,7 @@ func showApp(w io.Writer, app oidc.Client) error {
 	line := func(pairs ...string) { cli.PrintFields(w, 14, pairs...) }
 	line("issuer", app.Issuer, "client_id", app.ID, "client_secret", app.Secret, "name", app.Name, "kind", app.Kind,
 		"origin", app.Origin, "sector", app.Sector, "redirect", strings.Join(app.RedirectURIs, " "),
-		"after logout", strings.Join(app.PostLogoutRedirectURIs, " "))
+		"after logout", strings.Join(app.PostLogoutRedirectURIs, " "), "logout notice", app.BackchannelLogoutURI)
 	line("options", fmt.Sprintf("ciba=%t sim-swap=%t jwks=%t id-token-alg=%s", app.CIBA, app.SIMSwap, app.JWKS != nil, app.IDTokenAlg))
 	if !app.OverlapUntil.IsZero() {
 		line("overlap until", app.OverlapUntil.Format(time.RFC3339))

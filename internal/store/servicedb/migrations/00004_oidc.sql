@@ -42,3 +42,17 @@ CREATE TABLE oidc_assertions (
     id       BYTEA PRIMARY KEY, -- SHA-256 of the jti
     purge_at BIGINT NOT NULL
 );
+
+-- Notices of a logout that an app or another operator has yet to accept.
+CREATE TABLE oidc_logouts (
+    id        TEXT PRIMARY KEY,
+    recipient TEXT NOT NULL,
+    did       TEXT NOT NULL REFERENCES oidc_subjects ON DELETE CASCADE,
+    data      TEXT NOT NULL, -- JSON
+    attempts  BIGINT NOT NULL DEFAULT 0,
+    next_at   BIGINT NOT NULL,
+    purge_at  BIGINT NOT NULL
+);
+CREATE INDEX oidc_logouts_by_turn ON oidc_logouts (next_at, recipient);
+CREATE INDEX oidc_logouts_by_recipient ON oidc_logouts (recipient, next_at);
+CREATE INDEX oidc_logouts_by_did ON oidc_logouts (did);

@@ -1,0 +1,288 @@
+package oidc
+
+// This file implements OpenID Connect Back-Channel Logout 1.0. The commit that ends a browser's session also queues a
+// notice for each app that was used in it. An app of another operator gets its notice through that operator.
+
+import (
+	"cmp"
+	"context"
+	"crypto/aes"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+const visitsEndedPath = "/federation/signed-out"
+
+// Types of the JWTs of a logout: for an app, and for the operator of a visited app.
+const (
+	typeLogoutToken = "logout+jwt"
+	typeVisitsEnded = "quorate-visits-ended+jwt"
+)
+
+const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
+
+const (
+	noticeLifetime    = onlineLifetime   // for which the provider tries to deliver a notice
+	firstNoticePause  = 15 * time.Second // longer than an attempt, so that two instances do not send a notice at once
+	longestPause      = 10 * time.Minute
+	logoutTokenLife   = 2 * time.Minute
+	noticesAtOnce     = 16  // to one recipient
+	maxVisitsInNotice = 500 // so that the message stays below maxBody
+)
+
+// sessionID returns the claim sid: the id of a browser's session, encrypted with a key of the recipient's own. Two apps
+// therefore cannot link a person by it. The result is "" for a login without a browser.
+func (p *Provider) sessionID(browser, recipient string) string {
+	return p.cryptSessionID(browser, recipient, true)
+}
+
+// browserID is the inverse of sessionID.
+func (p *Provider) browserID(sid, recipient string) string {
+	return p.cryptSessionID(sid, recipient, false)
+}
+
+func (p *Provider) cryptSessionID(id, recipient string, encrypt bool) string {
+	block, err := hex.DecodeString(id)
+	if err != nil || len(block) != aes.BlockSize {
+		return ""
+	}
+	cipher, _ := aes.NewCipher(digest(keyedHash(p.targetKey, "sid "+recipient))) // The key has 32 bytes.
+	if encrypt {
+		cipher.Encrypt(block, block)
+	} else {
+		cipher.Decrypt(block, block)
+	}
+	return hex.EncodeToString(block)
+}
+
+// A logoutNotice tells one party that a browser's session has ended. It has one of three forms.
+type logoutNotice struct {
+	ClientID string `json:"client_id,omitempty"` // for one of the operator's apps, with Subject and Browser
+	Subject  string `json:"subject,omitempty"`
+	Browser  string `json:"browser,omitempty"`
+
+	Operator string   `json:"operator,omitempty"` // for the operator of visited apps
+	Visits   []string `json:"visits,omitempty"`   // that operator's ids of the logins
+
+	Home *visit `json:"home,omitempty"` // for a visitor's home operator
+}
+
+// recipient names the party that gets a notice.
+func (n *logoutNotice) recipient() string {
+	switch {
+	case n.ClientID != "":
+		return "app:" + n.ClientID
+	case n.Home != nil:
+		return "operator:" + n.Home.Operator
+	}
+	return "operator:" + n.Operator
+}
+
+// logoutNotices returns the notices for the end of a browser's session, given all of the person's sessions.
+func logoutNotices(b *session, all []*session) (notices []logoutNotice) {
+	subjects, visits := map[string]string{}, map[string][]string{}
+	for _, s := range all {
+		if s.Browser == b.id && s.Flow == flowCode {
+			subjects[s.Ask.ClientID] = s.Subject
+		} else if s.Browser == b.id && s.Flow == flowOperator {
+			visits[s.Ask.Operator] = append(visits[s.Ask.Operator], s.Ask.RequestID)
+		}
+	}
+	for clientID, subject := range subjects {
+		notices = append(notices, logoutNotice{ClientID: clientID, Subject: subject, Browser: b.id})
+	}
+	for operator, ids := range visits {
+		for part := range slices.Chunk(ids, maxVisitsInNotice) {
+			notices = append(notices, logoutNotice{Operator: operator, Visits: part})
+		}
+	}
+	if b.Remote != nil {
+		notices = append(notices, logoutNotice{Home: b.Remote})
+	}
+	return notices
+}
+
+// queueNotices stores notices about a person. Erasing the person deletes them.
+func (p *Provider) queueNotices(tx *store.Tx, did string, notices []logoutNotice) {
+	now := p.cfg.Now()
+	for _, n := range notices {
+		data, err := json.Marshal(n)
+		tx.Fail(err)
+		tx.Change(`INSERT INTO oidc_logouts (id, recipient, did, data, next_at, purge_at)
+			VALUES ($1, $2, $3, $4, $5, $6)`,
+			login.NewID(), n.recipient(), did, string(data), now.UnixMilli(), now.Add(noticeLifetime).UnixMilli())
+	}
+}
+
+// couriers are the goroutines that deliver notices. Each recipient has at most one, so a slow app delays only itself.
+type couriers struct {
+	busy    sync.Map // has the recipients
+	running sync.WaitGroup
+}
+
+// dispatchNotices starts a courier for each recipient that has a notice due.
+func (p *Provider) dispatchNotices(ctx context.Context) error {
+	recipients, err := store.Collect(ctx, p.reader, store.Single[string],
+		`SELECT DISTINCT recipient FROM oidc_logouts WHERE next_at <= $1`, p.cfg.Now().UnixMilli())
+	if err == nil && len(recipients) > 0 {
+		_, err = p.keyChecks.Do(ctx, struct{}{})
+	}
+	if err != nil {
+		return err
+	}
+	for _, recipient := range recipients {
+		if _, busy := p.couriers.busy.LoadOrStore(recipient, true); busy {
+			continue
+		}
+		p.couriers.running.Go(func() {
+			defer p.couriers.busy.Delete(recipient)
+			if err := p.deliverNotices(ctx, recipient); err != nil && ctx.Err() == nil {
+				p.cfg.Logger.Warn("cannot deliver a logout notice", "recipient", recipient, "error", err)
+			}
+		})
+	}
+	return nil
+}
+
+// A queuedNotice is a row of oidc_logouts.
+type queuedNotice struct {
+	id       string
+	attempts int64
+	logoutNotice
+}
+
+func (n *queuedNotice) columns() []any { return []any{&n.id, &n.attempts, store.JSON(&n.logoutNotice)} }
+
+// deliverNotices sends a recipient its due notices, until none is left or one fails.
+func (p *Provider) deliverNotices(ctx context.Context, recipient string) error {
+	for {
+		due, err := store.Collect(ctx, p.reader, (*queuedNotice).columns, `SELECT id, attempts, data FROM oidc_logouts
+			WHERE recipient = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
+			recipient, p.cfg.Now().UnixMilli(), noticesAtOnce)
+		if err != nil || len(due) == 0 {
+			return err
+		}
+		errs := make([]error, len(due))
+		var attempts sync.WaitGroup
+		for i, n := range due {
+			attempts.Go(func() { errs[i] = p.attemptNotice(ctx, n) })
+		}
+		attempts.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+}
+
+// errNoticeRefused marks a failure that another attempt would repeat.
+var errNoticeRefused = errors.New("the app refuses the logout token")
+
+// attemptNotice sends a notice, unless another instance has taken it. It schedules the next attempt beforehand, so a
+// crash loses nothing.
+func (p *Provider) attemptNotice(ctx context.Context, n queuedNotice) error {
+	pause := min(firstNoticePause<<min(n.attempts, 10), longestPause)
+	taken, err := p.writer.Exec(ctx, `UPDATE oidc_logouts SET attempts = attempts + 1, next_at = $3
+		WHERE id = $1 AND attempts = $2`, n.id, n.attempts, p.cfg.Now().Add(pause).UnixMilli())
+	if !taken || err != nil {
+		return err
+	}
+	switch {
+	case n.ClientID != "":
+		err = p.notifyApp(ctx, n.logoutNotice)
+	case n.Home != nil:
+		err = p.signOutAtHome(ctx, n.Home)
+	default:
+		q := question{visitsEndedPath, typeVisitsEnded, typeLoggedOut}
+		err = p.askHome(ctx, n.Operator, q, logoutNotice{Visits: n.Visits}, new(struct{}))
+	}
+	if err != nil && !errors.Is(err, errNoticeRefused) {
+		return err
+	}
+	_, failure := p.writer.Exec(ctx, `DELETE FROM oidc_logouts WHERE id = $1`, n.id)
+	return cmp.Or(failure, err)
+}
+
+// notifyApp posts a logout token to an app (section 2.5), if the app has a URI for that.
+func (p *Provider) notifyApp(ctx context.Context, n logoutNotice) error {
+	app, err := p.client(ctx, n.ClientID)
+	if is(err, reason.UnknownApp, reason.AppUnproved) || err == nil && app.BackchannelLogoutURI == "" {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	token, err := p.logoutToken(n, jose.SignatureAlgorithm(app.IDTokenAlg))
+	if err != nil {
+		return err
+	}
+	body := strings.NewReader(url.Values{"logout_token": {token}}.Encode())
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, app.BackchannelLogoutURI, body)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	resp, err := p.web.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	switch status := resp.StatusCode; {
+	case status >= http.StatusInternalServerError || status == http.StatusTooManyRequests:
+		return fmt.Errorf("the app answers with status %d", status)
+	case status >= http.StatusMultipleChoices:
+		return fmt.Errorf("%w with status %d", errNoticeRefused, status)
+	}
+	return nil
+}
+
+// logoutToken signs a logout token (section 2.4) with the algorithm of the app's ID tokens.
+func (p *Provider) logoutToken(n logoutNotice, alg jose.SignatureAlgorithm) (string, error) {
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: p.keys.Load().signer(alg)},
+		new(jose.SignerOptions).WithType(typeLogoutToken))
+	if err != nil {
+		return "", err
+	}
+	now := p.cfg.Now()
+	return jwt.Signed(signer).Claims(map[string]any{"iss": p.cfg.Issuer, "aud": n.ClientID, "jti": login.NewID(),
+		"iat": now.Unix(), "exp": now.Add(logoutTokenLife).Unix(), "events": map[string]any{logoutEvent: struct{}{}},
+		"sub": n.Subject, "sid": p.sessionID(n.Browser, n.ClientID)}).Serialize()
+}
+
+// endVisits ends the browser sessions of a visitor who has signed out at their home operator.
+func (p *Provider) endVisits(ctx context.Context, in envelope) (out envelope, err error) {
+	var n logoutNotice
+	from, err := p.open(typeVisitsEnded, in.JWT, &n)
+	if err != nil {
+		return out, err
+	}
+	for _, id := range n.Visits[:min(len(n.Visits), maxVisitsInNotice)] {
+		s, err := p.sessions.get(ctx, id)
+		if err == nil && s.Remote != nil && s.Remote.Operator == from.Name {
+			var b *session
+			if b, err = p.browserByID(ctx, s.Browser); b != nil {
+				b.Remote = nil // The home operator needs no notice.
+				err = p.endBrowser(ctx, b, "by="+from.Name)
+			}
+		}
+		if err != nil && !is(err, reason.LoginNotPending) {
+			return out, err
+		}
+	}
+	out.JWT, err = p.seal(typeLoggedOut, from.Name, struct{}{})
+	return out, err
+}
