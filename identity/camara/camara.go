@@ -43,6 +43,7 @@ const maxBody = 4 << 10
 
 // A Line is what the APIs need to know about a subscriber. Fields that a token does not cover are empty.
 type Line struct {
+	DID   string `json:"-"`               // of the subscriber, for Backend.Record
 	Phone string `json:"phone,omitempty"` // E.164
 	// BySIM reports whether a key on a SIM approved the login.
 	BySIM bool `json:"by_sim,omitempty"`
@@ -53,6 +54,7 @@ type Line struct {
 // Access is what a valid access token allows.
 type Access struct {
 	ID     string // identifies the token for Backend.Spend
+	App    string // its client id
 	Scopes []string
 	Line   *Line // nil for a two-legged token
 }
@@ -65,6 +67,8 @@ type Backend interface {
 	Spend(ctx context.Context, id string) error
 	// Line returns one of the operator's own lines, or fails with reason.UnknownPerson.
 	Line(ctx context.Context, phone string) (*Line, error)
+	// Record records that an operation is about to answer about a subscriber. If it fails, there is no answer.
+	Record(ctx context.Context, a *Access, did, operation string) error
 }
 
 // Config configures the handler.

@@ -51,6 +51,8 @@ func (backend) Spend(_ context.Context, id string) error {
 	return nil
 }
 
+func (backend) Record(context.Context, *Access, string, string) error { return nil }
+
 func (backend) Line(_ context.Context, phone string) (*Line, error) {
 	if phone != number {
 		return nil, reason.New(reason.UnknownPerson, "")

@@ -25,7 +25,7 @@ func (s *server) verify(ctx context.Context, a *Access, body []byte) (any, error
 	if err != nil {
 		return nil, err
 	}
-	number, err := s.deviceNumber(ctx, a)
+	number, err := s.deviceNumber(ctx, a, ScopeVerify)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func hash(number string) []byte {
 
 // devicePhoneNumber implements the operation phoneNumberShare.
 func (s *server) devicePhoneNumber(ctx context.Context, a *Access, _ []byte) (any, error) {
-	number, err := s.deviceNumber(ctx, a)
+	number, err := s.deviceNumber(ctx, a, ScopeReadNumber)
 	if err != nil {
 		return nil, err
 	}
@@ -69,10 +69,13 @@ func (s *server) devicePhoneNumber(ctx context.Context, a *Access, _ []byte) (an
 
 // deviceNumber returns the number of the SIM that approved a login. It uses the token up, so that an app cannot find
 // the number by guessing.
-func (s *server) deviceNumber(ctx context.Context, a *Access) (string, error) {
+func (s *server) deviceNumber(ctx context.Context, a *Access, operation string) (string, error) {
 	if a.Line == nil || !a.Line.BySIM {
 		return "", &errorInfo{http.StatusForbidden, "NUMBER_VERIFICATION.USER_NOT_AUTHENTICATED_BY_MOBILE_NETWORK",
 			"The access token must come from a login that the person approved with their SIM."}
 	}
-	return a.Line.Phone, s.Backend.Spend(ctx, a.ID)
+	if err := s.Backend.Spend(ctx, a.ID); err != nil {
+		return "", err
+	}
+	return a.Line.Phone, s.Backend.Record(ctx, a, a.Line.DID, operation)
 }

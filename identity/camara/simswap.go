@@ -28,7 +28,7 @@ func (s *server) check(ctx context.Context, a *Access, body []byte) (any, error)
 	if hours < 1 || hours > longestMaxAge {
 		return nil, &errorInfo{http.StatusBadRequest, "OUT_OF_RANGE", "maxAge must be 1 to 2400 hours."}
 	}
-	changed, err := s.latestChange(ctx, a, request.Phone)
+	changed, err := s.latestChange(ctx, a, request.Phone, ScopeSIMSwapCheck)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (s *server) retrieveDate(ctx context.Context, a *Access, body []byte) (any,
 	if err != nil {
 		return nil, err
 	}
-	changed, err := s.latestChange(ctx, a, request.Phone)
+	changed, err := s.latestChange(ctx, a, request.Phone, ScopeSIMSwapDate)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (s *server) retrieveDate(ctx context.Context, a *Access, body []byte) (any,
 }
 
 // latestChange returns when a line last got a SIM. Either the token or the number identifies the line, but not both.
-func (s *server) latestChange(ctx context.Context, a *Access, number *string) (time.Time, error) {
+func (s *server) latestChange(ctx context.Context, a *Access, number *string, operation string) (time.Time, error) {
 	line, err := a.Line, checkPhone(number)
 	switch {
 	case err != nil:
@@ -71,5 +71,5 @@ func (s *server) latestChange(ctx context.Context, a *Access, number *string) (t
 		return time.Time{}, &errorInfo{http.StatusUnprocessableEntity, "SERVICE_NOT_APPLICABLE",
 			"The operator has reported no date for the SIM."}
 	}
-	return line.SIMChangedAt, nil
+	return line.SIMChangedAt, s.Backend.Record(ctx, a, line.DID, operation)
 }

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"math/big"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/internal/store/secrets"
 	"github.com/quorate-pki/quorate/reason"
@@ -53,8 +55,9 @@ type Config struct {
 	// ListSize is the number of entries in the status list, which should be at least twice the number of unexpired
 	// credentials. It is at most MaxListSize, or 0 for DefaultListSize.
 	ListSize int64
-	Logger   *slog.Logger     // may be nil
-	Now      func() time.Time // the default is time.Now
+	Trail    *audittrail.Trail // records each batch, for the actor of its context; may be nil
+	Logger   *slog.Logger      // may be nil
+	Now      func() time.Time  // the default is time.Now
 }
 
 // An Issuer issues and revokes the credentials of one operator's subscribers. As an http.Handler, it serves the status
@@ -127,6 +130,10 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	if err == nil {
 		_, err = i.cfg.DB.ExecContext(ctx, `UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
 			key.generation, batch.Expires.UnixMilli())
+	}
+	if err == nil {
+		err = i.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.release", Target: "person:" + did,
+			Detail: "via=credential claims=" + strings.Join(batch.Claims, ",")})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("recording the credentials: %w", err)

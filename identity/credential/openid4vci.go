@@ -19,6 +19,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/quorate-pki/quorate/identity/numbers"
+	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -194,7 +195,7 @@ func (i *Issuer) serveCredentials(r *http.Request) (object, error) {
 		}
 		return !known
 	})
-	batch, err := i.Issue(ctx, p.DID, keys, names)
+	batch, err := i.Issue(audittrail.WithActor(ctx, "wallet"), p.DID, keys, names)
 	if err != nil {
 		return nil, blame(err, "credential_request_denied", reason.BadCredentialRequest, reason.PersonSuspended)
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/audittrail"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -20,13 +19,12 @@ import (
 
 // complete gives an operator an audit trail, a brand and an issuer of credentials.
 func (o *operator) complete() *operator {
-	ctx, cfg := o.t.Context(), o.cfg
-	cfg.Trail = testkit.Must(audittrail.New(ctx, audittrail.Config{DB: cfg.DB, Secrets: cfg.Secrets, Now: o.now}))
+	ctx, cfg := o.t.Context(), o.withTrail().cfg
 	cfg.Brand = pages.Brand{Name: "Example Mobile", HelpURL: "https://help.example/"}
 	o.Provider = testkit.Must(New(ctx, cfg))
 	o.ledger.Deploy(o.t, credential.Contract, credential.Source)
 	o.ServeWallets(testkit.Must(credential.NewIssuer(credential.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Persons: cfg.Persons,
-		URL: cfg.Issuer, Now: o.now})))
+		URL: cfg.Issuer, Trail: cfg.Trail, Now: o.now})))
 	o.current.Store(o.Provider)
 	return o
 }

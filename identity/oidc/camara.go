@@ -80,10 +80,14 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if err != nil {
 		return nil, err
 	}
-	if _, err := b.client(ctx, s.Ask.ClientID); err != nil {
+	app, err := b.client(ctx, s.Ask.ClientID)
+	if err == nil {
+		err = app.checkRights(s)
+	}
+	if err != nil {
 		return nil, err
 	}
-	access := &camara.Access{ID: s.id, Scopes: strings.Fields(claims.Scope)}
+	access := &camara.Access{ID: s.id, App: s.Ask.ClientID, Scopes: strings.Fields(claims.Scope)}
 	if s.Flow == flowClient {
 		return access, nil
 	}
@@ -94,6 +98,7 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if access.Line = released.Line; access.Line == nil {
 		access.Line = new(camara.Line)
 	}
+	access.Line.DID = s.DID
 	return access, nil
 }
 
@@ -121,5 +126,14 @@ func (b camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, er
 	if err != nil {
 		return nil, err
 	}
-	return &camara.Line{SIMChangedAt: who.SIMChangedAt}, nil
+	return &camara.Line{DID: who.DID, SIMChangedAt: who.SIMChangedAt}, nil
+}
+
+// Record implements camara.Backend.
+func (b camaraBackend) Record(ctx context.Context, a *camara.Access, did, operation string) error {
+	detail := "via=" + operation
+	if a.Line == nil {
+		detail += " consent=none"
+	}
+	return b.recordRelease(ctx, "app:"+a.App, did, detail)
 }

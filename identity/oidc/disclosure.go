@@ -156,6 +156,9 @@ func (p *Provider) disclosePerson(ctx context.Context, referral disclosure.Refer
 		return answer, err
 	}
 	result, err := p.resultOf(ctx, r, referral.DID)
+	if err == nil {
+		err = p.recordRelease(ctx, "regulator:"+r.Regulator, referral.DID, "via=disclosure request="+r.ID)
+	}
 	if err != nil {
 		return answer, err
 	}

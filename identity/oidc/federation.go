@@ -73,7 +73,8 @@ type referral struct {
 type inquiry struct {
 	Ticket    string `json:"ticket"`
 	WithProof bool   `json:"with_proof,omitempty"`
-	Challenge string `json:"challenge"` // the response repeats it
+	Challenge string `json:"challenge"`       // the response repeats it
+	First     bool   `json:"first,omitempty"` // the app has no tokens yet
 }
 
 type releaseResponse struct {
@@ -255,7 +256,7 @@ func (p *Provider) approveVisitor(ctx context.Context, s *session) error {
 	s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
 	s.Remote.Session = p.target("sid " + released.SessionID)
 	s.advance(stateApproved, p.cfg.Now().Add(answerLifetime))
-	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator)
+	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator+claimsDetail(released.Claims))
 	return nil
 }
 
@@ -274,6 +275,9 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 		return out, err
 	}
 	released, err := p.release(ctx, s, q.WithProof)
+	if partOfLogin := q.First && p.cfg.Now().Sub(s.AskedAt) < 2*answerLifetime; err == nil && !partOfLogin {
+		err = p.recordClaims(ctx, "operator:"+from.Name, "federation app="+s.Ask.ClientID, released)
+	}
 	if err != nil {
 		return out, err
 	}
@@ -285,6 +289,7 @@ func (p *Provider) releaseToOperator(ctx context.Context, in envelope) (out enve
 // releaseFromHome asks the home operator about a login, and checks the answer against the ledger.
 func (p *Provider) releaseFromHome(ctx context.Context, s *session, withProof bool) (*release, error) {
 	home, q := s.Remote.Operator, inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
+	q.First = s.State != stateRedeemed
 	var response releaseResponse
 	if err := p.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded, reason.AppUnproved); err != nil {
 		return nil, err

@@ -142,6 +142,9 @@ func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, e
 // prepareTokens finds the claims and the audience of the tokens for a session.
 func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof bool) (err error) {
 	x := exchangeOf(ctx)
+	if err := x.app.checkRights(s); err != nil {
+		return pr.protocolError(err)
+	}
 	if x.audience, err = resourcesOf(x.form, x.app.Origin, pr.cfg.Issuer); err != nil || s.Flow == flowClient {
 		return err
 	}
@@ -151,7 +154,9 @@ func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof boo
 	if len(x.audience) == 0 {
 		x.audience = []string{x.app.Origin}
 	}
-	x.release, err = pr.release(ctx, s, withProof)
+	if x.release, err = pr.release(ctx, s, withProof); err == nil && s.State == stateRedeemed {
+		err = pr.recordClaims(ctx, "app:"+x.appID, "refresh", x.release)
+	}
 	return pr.protocolError(err)
 }
 
@@ -243,6 +248,9 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 func (pr *protocol) inspect(ctx context.Context, s *session) error {
 	x := exchangeOf(ctx)
 	owner, err := pr.client(ctx, s.Ask.ClientID)
+	if err == nil {
+		err = owner.checkRights(s)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -266,8 +274,8 @@ func (pr *protocol) idToken(ctx context.Context, _ *goidc.Grant) map[string]any 
 	return claims
 }
 
-// userinfo returns the claims within the scope of the request's access token, which a refresh may have narrowed.
-func (pr *protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
+// prepareUserinfo limits the release to the scope of the request's access token, which a refresh may have narrowed.
+func (pr *protocol) prepareUserinfo(ctx context.Context, s *session) error {
 	x := exchangeOf(ctx)
 	var claims struct {
 		Scope string `json:"scope"`
@@ -276,7 +284,11 @@ func (pr *protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any
 		_ = token.UnsafeClaimsWithoutVerification(&claims) // The library has verified the token.
 	}
 	x.release.Claims = intersect(x.release.Claims, claimsOf(strings.Fields(claims.Scope)))
-	return x.release.userinfo()
+	return pr.recordClaims(ctx, "app:"+s.Ask.ClientID, "userinfo", x.release)
+}
+
+func (*protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
+	return exchangeOf(ctx).release.userinfo()
 }
 
 // Grant implements goidc.GrantManager. The library calls it with the id in a verified access token.
@@ -286,7 +298,9 @@ func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) 
 		err = reason.New(reason.LoginEnded, "")
 	}
 	if path := exchangeOf(ctx).r.URL.Path; err == nil && (path == userinfoPath || path == introspectionPath) {
-		err = pr.inspect(ctx, s)
+		if err = pr.inspect(ctx, s); err == nil && path == userinfoPath {
+			err = pr.prepareUserinfo(ctx, s)
+		}
 	}
 	if err != nil {
 		return nil, pr.protocolError(err)

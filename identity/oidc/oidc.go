@@ -114,6 +114,7 @@ type Provider struct {
 	numbers   *numbers.Service
 	prompts   *prompts
 	couriers  couriers
+	releases  releaseCounts
 	quotas    atomic.Pointer[[]daemon.Quota] // see copyNotices
 }
 

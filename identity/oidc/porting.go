@@ -71,6 +71,9 @@ func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err 
 		return out, reason.New(reason.PortingNotSigned, "the person has not confirmed this number, operator and key")
 	}
 	record, err := p.cfg.Persons.PortOut(ctx, &r)
+	if err == nil {
+		err = p.recordRelease(ctx, "operator:"+from.Name, r.DID, "via=porting")
+	}
 	if err != nil {
 		return out, err
 	}

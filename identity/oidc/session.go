@@ -164,6 +164,9 @@ func (s *session) denial() error { return reason.New(cmp.Or(s.Refusal, reason.Lo
 
 // conclude makes the next save record a person's answer in the audit trail.
 func (s *session) conclude(did, result, detail string) {
+	if s.Local != nil && result == audittrail.OK {
+		detail += claimsDetail(s.Local.Claims)
+	}
 	s.outcome = &audittrail.Event{Actor: "person:" + did, Action: "person.login", Target: "app:" + s.Ask.ClientID, Result: result,
 		Detail: "flow=" + string(s.Flow) + " " + detail}
 }

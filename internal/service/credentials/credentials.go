@@ -54,7 +54,7 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 		}
 		cfg := credential.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
 			URL: env.URL, StatusOrigin: env.HTTPURL, Name: env.Organisation.Name,
-			ValidityDays: s.ValidityDays, ListSize: s.ListSize, Logger: env.Logger, Now: env.Now}
+			ValidityDays: s.ValidityDays, ListSize: s.ListSize, Trail: env.Trail, Logger: env.Logger, Now: env.Now}
 		if login.Provider != nil { // Unlike the service's other listeners, it has a certificate that phones trust.
 			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name()
 		}
