@@ -72,8 +72,8 @@ func (w *world) testApache(t *testing.T) {
 		t.Errorf("got %+v and the page %q", got, page.Body)
 	}
 
-	t.Run("back-channel logout", func(t *testing.T) { signOutAtHome(t, a, w.alice, "", w.OpOne.Issuer()) })
-	t.Run("back-channel logout of a visitor", func(t *testing.T) { signOutAtHome(t, a, w.bob, "op-two", w.OpTwo.Issuer()) })
+	t.Run("logout", func(t *testing.T) { signOutAtHome(t, a, w.alice, "", w.OpOne.Issuer()) })
+	t.Run("logout of a visitor", func(t *testing.T) { signOutAtHome(t, a, w.bob, "op-two", w.OpTwo.Issuer()) })
 }
 
 // signOutAtHome checks that a logout at a person's own operator ends Apache's session in that browser, and no other.

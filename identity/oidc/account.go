@@ -215,7 +215,8 @@ func (p *Provider) removeKey(ctx context.Context, a *account, id string) error {
 		return err
 	}
 	a.person = who
-	return p.endBrowsers(ctx, a, "by=key-removal", func(b *session) bool { return b.Local != nil && b.Local.KeyID == id })
+	depends := func(b *session) bool { return b.Local != nil && b.Local.KeyID == id }
+	return p.endBrowsers(ctx, a, "by=key-removal", depends)
 }
 
 // consentedApps groups a person's current consents by app.

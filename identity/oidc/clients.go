@@ -31,8 +31,8 @@ var hostPattern = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
 type Registration struct {
 	Name string `json:"name"`           // shown to people; at most 100 bytes
 	Kind string `json:"kind,omitempty"` // apps.Server, which is the default, apps.Browser or apps.Native
-	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A server
-	// or native app may also redirect to a loopback address, and a native app to a private-use scheme.
+	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A
+	// server or native app may also redirect to a loopback address, and a native app to a private-use scheme.
 	Origin string `json:"origin,omitempty"`
 	// Sector is the host from which sub derives, so apps with one sector share their users. The default is Origin's host.
 	Sector                 string   `json:"sector,omitempty"`

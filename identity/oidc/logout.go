@@ -137,7 +137,8 @@ func (p *Provider) announceLogout(b *session, detail string) {
 	who := "person:" + b.DID
 	b.outcome = &audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
 	b.effect = func(tx *store.Tx) {
-		all, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, p.cfg.Now().UnixMilli(), b.DID)
+		now := p.cfg.Now().UnixMilli()
+		all, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, now, b.DID)
 		tx.Fail(err)
 		p.queueNotices(tx, b.DID, logoutNotices(b, all))
 		for _, s := range all {

@@ -68,7 +68,8 @@ func TestEveryReleaseIsRecorded(t *testing.T) {
 
 	own := bank.post(tokenPath, "grant_type", "client_credentials", "scope", "sim-swap")
 	bank.camara(own, swapPath, aboutNumber(aliceNumber))
-	bank.camara(bank.signIn(alice, aliceNumber, "openid number-verification:verify"), verifyPath, aboutNumber(bobNumber))
+	consented := bank.signIn(alice, aliceNumber, "openid number-verification:verify")
+	bank.camara(consented, verifyPath, aboutNumber(bobNumber))
 	key := []jose.JSONWebKey{{Key: newCard().Public()}}
 	testkit.Must(one.wallets.Issue(t.Context(), alice.did, key, []string{"age_over_18"}))
 	testkit.Must(two.PortIn(t.Context(), alice.porting(two, nil)))
@@ -78,7 +79,8 @@ func TestEveryReleaseIsRecorded(t *testing.T) {
 	t.Log("both operators record a visitor's claims, and the login's own record covers its first tokens")
 	tokens := visitor{bank, newTab(), t, bob, bobNumber, "op-two"}.login("scope", "openid phone")
 	for _, o := range []*operator{one, two} {
-		if got := o.audited("person.login", bob.did); len(got) != 1 || !strings.HasSuffix(got[0], "claims=phone_number") {
+		got := o.audited("person.login", bob.did)
+		if len(got) != 1 || !strings.HasSuffix(got[0], "claims=phone_number") {
 			t.Errorf("the records of the login are %q", got)
 		}
 	}
