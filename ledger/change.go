@@ -60,6 +60,9 @@ func Revokes(tx *Parsed) bool { return slices.ContainsFunc(tx.Bodies, IsRevocati
 
 // IsRevocation reports whether raw is the body of a revocation or a bulk revocation.
 func IsRevocation(raw []byte) bool {
+	if !Announces(raw, OpStatus) && !Announces(raw, OpBulkRevocation) {
+		return false
+	}
 	_, args, err := ParseBody(raw)
 	if err != nil {
 		return false

@@ -299,6 +299,13 @@ func ParseBody(raw []byte) (Op, any, error) {
 	return w.Op, args, nil
 }
 
+// Announces reports whether raw begins like a body of the operation op. It decodes nothing, so the body may be invalid.
+func Announces(raw []byte, op Op) bool {
+	r := cborReader{rest: raw}
+	r.expect(majorArray | 2)
+	return Op(r.uint()) == op && !r.bad
+}
+
 // parsePublish is the fast path of ParseBody for a publication with a certificate and, optionally, a CA. It returns nil
 // for any other input, which the general codec then decodes or rejects. The certificate shares memory with raw.
 func parsePublish(raw []byte) *Publish {

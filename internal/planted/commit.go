@@ -75,7 +75,7 @@ var commitBugs = []bug{
 	{"old-keys-count", "a replaced key no longer counts", "ledger/commit/machine.go",
 		[]edit{{"if !m.countsFor(v, s) || !m.cosignatures.count(v) {", "v.voter.key = ledger.Hash{}\n			for _, x := range m.electors(s).all() {\n				if x.name == v.name {\n					v.voter = x.voter\n				}\n			}\n			if !m.cosignatures.count(v) {"}}, "ledger/commit", "TestHandover"},
 	{"never-seal", "a stalled log is sealed", "ledger/commit/sealing.go",
-		[]edit{{" || m.stuck.stalled >= m.cfg.StuckAfter:", ":"}}, "ledger/node", "TestIdleLeaderIsReplaced"},
+		[]edit{{" || m.stuck.stalled >= m.cfg.StuckAfter:", ":"}}, "ledger/node", "TestStalledLogIsSealed"},
 	{"only-blocks-wait", "transactions that no leader proposes count as a stall", "ledger/commit/sealing.go",
-		[]edit{{"if !m.hasUnfinalised() && !in.Waiting {", "if !m.hasUnfinalised() {"}}, "ledger/node", "TestIdleLeaderIsReplaced"},
+		[]edit{{"if !m.hasUnfinalised() && !in.Waiting {", "if !m.hasUnfinalised() {"}}, "ledger/node", "TestStalledLogIsSealed"},
 }

@@ -16,13 +16,14 @@ const grace = time.Second
 var errEvicted = errors.New("the request was evicted to free a slot for another client")
 
 // Admit acquires a concurrency slot for a request, which keeps it until leave is called. If no slot is available, the
-// error is the *reason.Error to send to the client.
+// error is the *reason.Error to send to the client. The request's context names the client for share.ClientOf.
 //
 // The request may later be evicted in favour of another client. Its context is then cancelled, and its reads and writes
 // time out shortly afterwards. The handler should report the resulting failure with Refuse.
 func Admit(p *share.Slots, w http.ResponseWriter, r *http.Request) (leave func(), err error) {
-	ctx, end := context.WithCancelCause(r.Context()) // also cancelled when the request ends
-	leave, err = p.Occupy(ctx, share.Client(r.RemoteAddr), func() {
+	client := share.Client(r.RemoteAddr)
+	ctx, end := context.WithCancelCause(share.WithClient(r.Context(), client)) // also cancelled when the request ends
+	leave, err = p.Occupy(ctx, client, func() {
 		end(errEvicted)
 		// The write deadline comes first. A failed read, including net/http's background read, cancels the context of
 		// all later requests on the connection, so the connection must be unusable by then.

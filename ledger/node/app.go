@@ -2,17 +2,14 @@ package node
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/order"
-	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -64,38 +61,7 @@ func (n *Node) clockWrong() error {
 	return n.exchange.clocks.wrong(n.cfg.Now(), len(n.members().Members))
 }
 
-// Assemble implements order.App (step 2 of the commit path). It blocks while a proposal would be pointless: the
-// previous block is not yet executed, too many blocks are not yet final, or this node's clock was set back so that the
-// block would be rejected.
-func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) (block []byte, ref order.Ref, err error) {
-	for {
-		err = a.n.run(ctx, func() error {
-			block, ref, err = a.n.propose(a.log, prev, view, txs)
-			return err
-		})
-		if !errors.Is(err, errNotNow) {
-			return block, ref, err
-		}
-		select {
-		case <-a.n.ticked:
-		case <-ctx.Done():
-			return nil, order.Ref{}, ctx.Err()
-		}
-	}
-}
-
 var errNotNow = errors.New("not now")
-
-// propose assembles a block, or returns errNotNow if the caller must wait. It runs on the loop.
-func (n *Node) propose(log uint64, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
-	if log != n.machine.Log() {
-		return nil, order.Ref{}, fmt.Errorf("log %d is sealed", log)
-	}
-	if n.machine.Ordered() || n.machine.Pending() >= ledger.MaxPending || n.logTimeAhead() > 0 {
-		return nil, order.Ref{}, errNotNow
-	}
-	return n.assemble(prev, view, txs)
-}
 
 // logTimeAhead returns how far the newest block's time is ahead of this node's clock, or 0 if that is within
 // ledger.MaxTimeAhead. Block times never decrease, so setting the clock back by an hour stops new blocks for an hour.
@@ -105,97 +71,6 @@ func (n *Node) logTimeAhead() time.Duration {
 		return 0
 	}
 	return time.Duration(head+1-now) * time.Millisecond
-}
-
-// assemble builds and signs the next block from the transactions that are still valid. It runs on the loop. It never
-// signs a second header for one height and view, because two such headers are evidence of misbehaviour.
-func (n *Node) assemble(prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
-	if err := n.failed(); err != nil {
-		return nil, order.Ref{}, err
-	}
-	if why := n.machine.Outdated(); why != nil {
-		return nil, order.Ref{}, why
-	}
-	head := n.machine.Head()
-	ch := head.Channel()
-	if why := n.machine.Divergence(); why != nil {
-		return nil, order.Ref{}, why
-	}
-	// The height of prev may be higher: the last delivered block had no effect, or a quorum voted for another one.
-	if prev.Height < ch.Height {
-		return nil, order.Ref{}, fmt.Errorf("the orderer builds on height %d, this node is at %d", prev.Height, ch.Height)
-	}
-	if prev.View == view && prev.Height > ch.Height {
-		return nil, order.Ref{}, fmt.Errorf("this member's block at height %d of view %d had no effect, and it must not sign another in the same view", prev.Height, view)
-	}
-	if n.suspended() {
-		return nil, order.Ref{}, reason.New(reason.MemberSuspended, "%q", n.cfg.Member)
-	}
-	// Block times must increase, even if this clock is behind that of the previous leader.
-	now := max(ledger.MillisOf(n.cfg.Now()), ch.Time+1)
-	var in []*ledger.Parsed
-	seen := map[ledger.Hash]bool{}
-	for _, raw := range txs {
-		tx, err := n.parsed.submission(raw)
-		if err != nil {
-			n.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
-			continue
-		}
-		if tx.Tx.Work > 0 {
-			n.pause.proposed = n.cfg.Now()
-		}
-		if seen[tx.ID] {
-			continue
-		}
-		refusal, err := state.CheckTransaction(head, tx, now, n.facts)
-		if err != nil {
-			return nil, order.Ref{}, err
-		}
-		if refusal != nil {
-			n.dropped(tx.ID, refusal)
-			continue
-		}
-		seen[tx.ID] = true // only after the check, so that a copy with a bad signature cannot exclude the real one
-		in = append(in, tx)
-	}
-	if len(in) == 0 {
-		return nil, order.Ref{}, order.ErrNothing
-	}
-	members, err := head.Members()
-	if err != nil {
-		return nil, order.Ref{}, err
-	}
-	key := n.keyIn(members, ledger.KeyBlock)
-	if key == nil {
-		return nil, order.Ref{}, fmt.Errorf("this node lacks its block key for member set %d", members.Number)
-	}
-	proposer := ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))
-	wasted, err := state.WouldWaste(head, proposer, in, now, n.facts)
-	if err != nil {
-		return nil, order.Ref{}, err
-	}
-	for _, r := range wasted {
-		n.dropped(r.ID, r.Why)
-		in = slices.DeleteFunc(in, func(tx *ledger.Parsed) bool { return tx.ID == r.ID })
-	}
-	if len(in) == 0 {
-		return nil, order.Ref{}, order.ErrNothing
-	}
-	log := n.machine.Log()
-	var opening []byte
-	if log > ch.Log {
-		if n.opened == nil || n.opened.Decoded.Log != log {
-			return nil, order.Ref{}, fmt.Errorf("this node has not received the opening of log %d", log)
-		}
-		opening = n.opened.Opening.Encode() // the first block of a log carries its opening
-	}
-	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: log, Height: ch.Height + 1, View: view, Previous: ch.Header,
-		Payload: ledger.PayloadHash(opening, in), Time: now, Proposer: proposer}
-	signed, err := h.Sign(key)
-	if err != nil {
-		return nil, order.Ref{}, fmt.Errorf("signing height %d: %w", h.Height, err)
-	}
-	return ledger.EncodeBlock(signed, opening, in), order.Ref{Height: h.Height, Hash: signed.Hash(), View: view}, nil
 }
 
 // Validate implements order.App (step 3).
@@ -256,9 +131,6 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 	if err != nil {
 		a.n.cfg.Log.Warn("a block does not decode", "height", o.Height, "err", err)
 		return order.Members{}, order.ErrNoEffect // every member reaches the same result
-	}
-	if slices.ContainsFunc(b.Txs, func(tx *ledger.Parsed) bool { return tx.Tx.Work > 0 }) {
-		a.n.lastCalls.Store(a.n.cfg.Now().UnixMilli())
 	}
 	if a.n.exchange != nil {
 		if err := a.n.catchUpIfBehind(ctx); err != nil {

@@ -128,7 +128,7 @@ func (n *Node) rotatedPeers() []string {
 	if len(all) == 0 {
 		return nil
 	}
-	first := int((n.turns.Add(1) - 1) % uint64(len(all)))
+	first := int((n.rotations.Add(1) - 1) % uint64(len(all)))
 	return append(all[first:len(all):len(all)], all[:first]...)
 }
 

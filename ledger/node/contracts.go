@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -14,9 +15,11 @@ import (
 // Query runs a contract's query on the final state and returns its encoded result and the cursor of the next page. A
 // *reason.Error is the contract's outcome.
 func (n *Node) Query(ctx context.Context, q contract.Query) (result []byte, next string, err error) {
-	err = n.besideLoop(ctx, n.facts.queries, func(s snapshot) (err error) {
-		result, next, err = state.Query(s.state, s, q, n.now(s.state), n.facts)
-		return err
+	err = n.turns.queries.Do(ctx, share.ClientOf(ctx), func() error {
+		return n.onFinal(ctx, func(s snapshot) (err error) {
+			result, next, err = state.Query(s.state, s, q, n.now(s.state), n.facts)
+			return err
+		})
 	})
 	return result, next, err
 }
@@ -31,25 +34,47 @@ func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declarat
 	return state.Declaration(v.state, snapshot{ctx, v}, name, n.facts)
 }
 
-// tryCalls performs the dry run of a transaction with a work limit, and every dry run at a replica. It runs on the final
-// state.
-func (n *Node) tryCalls(ctx context.Context, tx *ledger.Parsed) (verdicts []ledger.Verdict, err error) {
-	err = n.besideLoop(ctx, n.facts.dryRuns, func(s snapshot) (err error) {
-		verdicts, err = state.Try(s.state.On(s), tx, n.now(s.state), n.facts)
-		return err
+// DryRun implements ledger.Submitter. A member uses its newest executed state, and a replica its final state.
+func (n *Node) DryRun(ctx context.Context, submission []byte) (verdicts []ledger.Verdict, err error) {
+	if n.cfg.Replica == nil {
+		// The block that the loop is executing may be final at the member that the client asked before.
+		if err := n.awaitLoop(ctx); err != nil {
+			return nil, err
+		}
+	}
+	err = n.turns.dryRuns.Do(ctx, share.ClientOf(ctx), func() error {
+		tx, err := parseSubmission(submission, ledger.ForDryRun)
+		if err != nil {
+			return err
+		}
+		if err := checkBulkRevocations(tx); err != nil {
+			return err
+		}
+		return n.onNewest(ctx, func(s *state.State) (err error) {
+			verdicts, err = state.Try(s, tx, n.now(s), n.stateFacts())
+			return err
+		})
 	})
 	return verdicts, err
 }
 
-// besideLoop waits for one of the slots and runs f on a snapshot of the final state. Contract code that is not part of
-// a block runs this way, so that it never delays the main loop and cannot take all processors.
-func (n *Node) besideLoop(ctx context.Context, slots chan struct{}, f func(snapshot) error) error {
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	case <-ctx.Done():
-		return ctx.Err()
+// onNewest runs f, which may run contract code, on the newest state that the node has.
+func (n *Node) onNewest(ctx context.Context, f func(*state.State) error) error {
+	if n.cfg.Replica != nil {
+		return n.onFinal(ctx, func(s snapshot) error { return f(s.state.On(s)) })
 	}
+	t, err := n.acquireTip()
+	if err != nil {
+		return err
+	}
+	defer t.release()
+	n.cfg.Executions.mu.RLock()
+	defer n.cfg.Executions.mu.RUnlock()
+	return f(t.headState(ctx))
+}
+
+// onFinal runs f, which may run contract code, on a snapshot of the final state.
+func (n *Node) onFinal(ctx context.Context, f func(snapshot) error) error {
 	v, err := n.viewFor(ctx)
 	if err != nil {
 		return err

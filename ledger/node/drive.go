@@ -31,6 +31,7 @@ func (n *Node) step(in commit.Input) error {
 		if err != nil {
 			return n.fail(err)
 		}
+		n.updateTip() // before a client learns a result, and submits a transaction that depends on it
 		for _, o := range out {
 			next, err := n.perform(o)
 			if err != nil {

@@ -25,10 +25,8 @@ func (n *Node) Propose(ctx context.Context, txs ...[]byte) error {
 
 // ProposeAfter assembles a block on top of prev.
 func (n *Node) ProposeAfter(ctx context.Context, prev order.Ref, view uint64, txs ...[]byte) error {
-	return n.run(ctx, func() error {
-		_, _, err := n.propose(0, prev, view, txs)
-		return err
-	})
+	_, _, err := n.propose(ctx, 0, prev, view, txs)
+	return err
 }
 
 // Occupy keeps the node's loop busy while it hashes one megabyte.
@@ -106,9 +104,7 @@ func (n *Node) RunTick(ctx context.Context) error {
 }
 
 // Deposed reports whether the node has told the orderer to stop following a leader.
-func (n *Node) Deposed(ctx context.Context) (bool, error) {
-	return onLoop(ctx, n, func() (bool, error) { return n.deposals > 0, nil })
-}
+func (n *Node) Deposed() bool { return n.deposals.Load() > 0 }
 
 // AddPending stores a pending revocation without waiting for its result.
 func (n *Node) AddPending(ctx context.Context, raw []byte) error {
@@ -240,9 +236,15 @@ func Enough(set *ledger.MemberSet, others ...string) bool {
 	return (&membership{newest: set}).enough(heard)
 }
 
-// RetryPending retries the pending revocations, as a tick does.
+// RetryPending retries the pending revocations, as a tick does, and waits for their recheck.
 func (n *Node) RetryPending(ctx context.Context) error {
-	return n.run(ctx, func() error { n.retryPendingRevocations(); return nil })
+	if err := n.run(ctx, func() error { n.tickLeaderTime(); return nil }); err != nil {
+		return err
+	}
+	n.rechecking.Lock()
+	n.recheckRevocations()
+	n.rechecking.Unlock()
+	return n.run(ctx, func() error { n.blameLeader(); return nil })
 }
 
 // Renew renews the node's cosignature if that is due, as a tick does.
@@ -289,7 +291,24 @@ func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (entrie
 	return len(p.entries), nil
 }
 
-// WrapFacts changes the facts with which a node executes blocks.
+// Waiting reports whether the node would tell the commit machine that a transaction has waited for too long.
+func (n *Node) Waiting(ctx context.Context) (bool, error) {
+	return onLoop(ctx, n, func() (bool, error) { return n.tick().Waiting, nil })
+}
+
+// ReportOverdue tells a member that a transaction has waited here, without checking it.
+func (n *Node) ReportOverdue(ctx context.Context, member string, raw []byte) error {
+	_, err := n.exchange.post(ctx, member, pathOverdue, raw, 1<<10)
+	return err
+}
+
+// UseUpRate spends all the tokens of an unregistered key at this node.
+func (n *Node) UseUpRate(key ledger.Hash) {
+	for i := byte(0); n.keys.take(key, ledger.Hash{1, i}, n.cfg.Now()); i++ {
+	}
+}
+
+// WrapFacts changes the facts with which a node checks transactions and executes blocks.
 func WrapFacts(cfg *Config, wrap func(state.Facts) state.Facts) { cfg.facts = wrap }
 
 // Failed reports whether the node has stopped because of an error.

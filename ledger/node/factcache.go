@@ -27,8 +27,7 @@ type factCache struct {
 	valid generations[struct{}]
 	rules *policies.Engine
 
-	contracts        *contract.Cache
-	queries, dryRuns chan struct{} // slots for contract code that runs outside blocks
+	contracts *contract.Cache
 }
 
 const (
@@ -40,8 +39,6 @@ const (
 func newFactCache() *factCache {
 	f := &factCache{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
 		rules: policies.NewEngine(), contracts: contract.NewCache(starlark.New())}
-	slots := max(1, runtime.GOMAXPROCS(0)/4)
-	f.queries, f.dryRuns = make(chan struct{}, 2*slots), make(chan struct{}, slots)
 	f.examined.onEvict = func(digest ledger.Hash, x *state.Examined) {
 		if x.FoundSelfSigned() {
 			f.valid.put(digest, struct{}{}, 0)

@@ -112,7 +112,7 @@ func (n *Node) execute(parent *state.State, b *ledger.Block) (*state.Executed, e
 	if err := n.attempts.write(now, last || !n.attempts.synced); err != nil {
 		return nil, err
 	}
-	x, err := state.ExecuteSupervised(parent, b, n.blockFacts(), watch)
+	x, err := state.ExecuteSupervised(parent, b, n.stateFacts(), watch)
 	if err != nil && !errors.Is(err, state.ErrInvalidBlock) {
 		return nil, err
 	}
@@ -123,8 +123,8 @@ func (n *Node) execute(parent *state.State, b *ledger.Block) (*state.Executed, e
 	return x, err
 }
 
-// blockFacts returns the facts with which blocks are executed.
-func (n *Node) blockFacts() state.Facts {
+// stateFacts returns the facts with which transactions are checked and blocks are executed.
+func (n *Node) stateFacts() state.Facts {
 	if n.cfg.facts != nil {
 		return n.cfg.facts(n.facts)
 	}

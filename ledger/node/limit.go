@@ -2,6 +2,7 @@ package node
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
@@ -11,8 +12,11 @@ import (
 
 // limiter limits the transaction rate of unregistered keys, such as device keys, so that one published certificate does
 // not allow anyone to flood the log. It also limits registered keys that have lost all rights (see
-// state.State.Entitled). All keys together are limited by their allowance in bytes. The loop owns the limiter.
-type limiter struct{ used, before map[ledger.Hash]keyBucket }
+// state.State.Entitled). All keys together are limited by their allowance in bytes. It is safe for concurrent use.
+type limiter struct {
+	mu           sync.Mutex
+	used, before map[ledger.Hash]keyBucket
+}
 
 // keyBucket is a key's token bucket and its recent transaction ids. Resubmitting one of those costs no token.
 type keyBucket struct {
@@ -31,6 +35,8 @@ func newLimiter() *limiter { return &limiter{used: map[ledger.Hash]keyBucket{}} 
 
 // take reports whether key may submit the transaction id at time now, and spends a token if needed.
 func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	a, ok := l.used[key]
 	if !ok {
 		if a, ok = l.before[key]; !ok {

@@ -28,9 +28,14 @@ func (n *Node) Accuse(ctx context.Context, evidence []byte) (uint64, error) {
 		return 0, err
 	}
 	s := n.membership.Load()
-	fact, refusal := c.Check(s.channel, slices.Clone(s.known))
-	if refusal != nil {
-		return 0, refusal
+	var fact *ledger.Fact
+	err = n.inTurn(ctx, len(evidence), func() error {
+		var refusal *reason.Error
+		fact, refusal = c.Check(s.channel, slices.Clone(s.known))
+		return refusalOr(refusal, nil)
+	})
+	if err != nil {
+		return 0, err
 	}
 	submission, err := onLoop(ctx, n, func() ([]byte, error) { return n.report(fact, evidence) })
 	if err != nil {

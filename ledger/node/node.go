@@ -83,7 +83,8 @@ type Config struct {
 	Rejoin bool
 
 	// Withheld is how long a revocation may be pending before this member stops following the leader. After six times
-	// as long, the member also stops renewing its cosignature. The default is 10 s.
+	// as long, the member also stops renewing its cosignature. The default is 10 s. The time after which a leader
+	// that orders nothing at all is replaced is 1.6 times as long.
 	Withheld time.Duration
 
 	// ContestedAfter is how long a log may be stuck with two blocks at one height before this member asks to seal it
@@ -103,7 +104,7 @@ type Config struct {
 
 	dial   func(log uint64, dial dialFunc) dialFunc // lets tests alter the leader's Raft traffic
 	orders func(order.App) order.App                // lets tests alter how the leader builds blocks
-	facts  func(state.Facts) state.Facts            // lets tests break the execution of blocks
+	facts  func(state.Facts) state.Facts            // lets tests watch or break the validation of transactions
 
 	intBits int // lets tests pretend to be a 32-bit build
 }
@@ -139,8 +140,14 @@ type Node struct {
 	parsed       parseCache
 	compressed   compressedChunks
 	revocations  pendingRevocations
-	lastCalls    atomic.Int64         // when a block with calls was last delivered, in Unix milliseconds
-	turns        atomic.Uint64        // calls of rotatedPeers
+	rechecking   sync.Mutex                 // held while recheckRevocations runs
+	led          atomic.Pointer[leaderTime] // copy of leaderTime as of the last tick
+	deposals     atomic.Int64               // how often this member has stopped following a leader
+	idle         idleWatch
+	keys         *limiter
+	pause        callPause
+	turns        turns
+	rotations    atomic.Uint64        // calls of rotatedPeers
 	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running
 	tooOld       atomic.Bool          // catching up reached an unsupported protocol version
 	diverged     atomic.Bool          // this member no longer signs, orders or catches up
@@ -190,8 +197,6 @@ type Node struct {
 	statements     map[ledger.Hash]*statement // crash statements that the final log lacks, by block
 	opened         *ledger.OpeningMessage     // opening of the newest log; nil in log 0
 	fetchingBlock  bool                       // a block that a quorum voted for is being fetched
-	keys           *limiter
-	pause          callPause
 	lastNote       []byte
 	lastOrigin     string            // origin of lastNote
 	unwritten      []byte            // the newest checkpoint, if its file is not yet written
@@ -212,10 +217,10 @@ type Node struct {
 	pendingSet     *ledger.MemberSet // member set of a non-final block that the node also connects to, or nil
 	removedAt      time.Time         // when the node learned that this member was removed
 	upgrade        state.Upgrade     // the newest protocol version mentioned in the log
-	deposals       int               // how often this member rejected a leader for withholding a revocation
 
 	mu      sync.Mutex // guards the fields below
 	view    *view
+	tip     *tip
 	final   order.Ordered // the last durable block
 	ready   chan struct{} // closed when the first view is published
 	changed chan struct{} // closed on the next view or on Close; nil if there are no waiters
@@ -229,7 +234,7 @@ type Node struct {
 
 // waiting holds the clients that wait for one transaction.
 type waiting struct {
-	since time.Time
+	since time.Time // when this node found the transaction valid; zero before that
 	to    []chan answer
 }
 
@@ -258,6 +263,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
 		pq: newPostQuantum(), broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	n.turns, n.idle.round = newTurns(), cfg.Withheld/roundsPerWithheld
+	n.led.Store(new(leaderTime))
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.following, n.unfollow = context.WithCancel(n.running)
 	n.keyWait, n.giveUp = context.WithCancel(n.following)
@@ -286,12 +293,15 @@ func (n *Node) stopPeers() {
 func (n *Node) release() error {
 	var errs []error
 	n.mu.Lock()
-	last := n.view
-	n.view, n.closing = nil, true
+	last, lastTip := n.view, n.tip
+	n.view, n.tip, n.closing = nil, nil, true
 	n.notifyChanged()
 	n.mu.Unlock()
 	if last != nil {
 		last.release()
+	}
+	if lastTip != nil {
+		lastTip.release()
 	}
 	n.views.Wait()
 	if n.tiles != nil {
@@ -367,6 +377,7 @@ func (n *Node) loop() {
 			}
 		}
 		f()
+		n.updateTip()
 	}
 }
 
@@ -387,6 +398,7 @@ func (n *Node) onTick() {
 	}
 	n.pollIfStuck()
 	n.retryPendingRevocations()
+	n.watchLeader()
 	n.catchUpIfStalled()
 	n.reportEvidence()
 	n.stopIfRemoved()

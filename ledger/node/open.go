@@ -368,6 +368,7 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 		return err
 	}
 	n.setFinal(st)
+	n.updateTip()
 	n.signalLogChange() // the open log may have changed
 	if !reached {
 		return nil // the node publishes once a quorum has cosigned

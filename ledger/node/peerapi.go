@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/peer"
@@ -22,6 +23,7 @@ func (n *Node) peerHandler() http.Handler {
 	mux.HandleFunc("POST "+pathCosign, n.peerCosignatures)
 	mux.HandleFunc("POST "+pathSubmit, n.peerTransaction)
 	mux.HandleFunc("POST "+pathRevocation, n.peerRevocation)
+	mux.HandleFunc("POST "+pathOverdue, n.peerOverdue)
 	mux.HandleFunc("POST "+pathEvidence, n.peerEvidence)
 	mux.HandleFunc("GET "+pathTrace, n.peerLastCosignature)
 	mux.HandleFunc("GET "+pathVoted, n.peerVoted)
@@ -36,7 +38,7 @@ func (n *Node) peerHandler() http.Handler {
 		w.Header().Set("Date", n.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
 		n.exchange.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
 		w.Header().Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
-		mux.ServeHTTP(w, r)
+		mux.ServeHTTP(w, r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context()))))
 	})
 }
 
@@ -113,7 +115,7 @@ func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(
 		refusePeer(w, err)
 		return
 	}
-	tx, err := n.parsed.submission(raw)
+	tx, err := n.parseInTurn(r.Context(), raw)
 	if err == nil {
 		err = n.acceptFrom(r.Context(), tx, true)
 	}

@@ -22,7 +22,7 @@ import (
 
 const (
 	reachableFor = 3 * time.Second  // a peer counts as reachable for this long after its last message
-	waitsFor     = 10 * time.Second // a transaction that waits longer suggests that the log is stuck
+	waitsFor     = 10 * time.Second // a valid transaction that waits longer suggests that the log is stuck
 	pathBlock    = "/peer/1/block/"
 	blockLimit   = ledger.MaxBlock
 )
@@ -100,7 +100,7 @@ func (n *Node) tick() commit.Tick {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, ws := range n.waiters {
-		t.Waiting = t.Waiting || n.cfg.Now().Sub(ws.since) > waitsFor
+		t.Waiting = t.Waiting || !ws.since.IsZero() && n.cfg.Now().Sub(ws.since) > waitsFor
 	}
 	return t
 }

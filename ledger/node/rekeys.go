@@ -60,7 +60,10 @@ func refusedRekeys(p *commit.Pending) (out []ledger.Record) {
 				continue
 			}
 			body := p.Block.Txs[i].Bodies[at]
-			if op, _, err := ledger.ParseBody(body); err == nil && op == ledger.OpRekey {
+			if !ledger.Announces(body, ledger.OpRekey) {
+				continue
+			}
+			if _, _, err := ledger.ParseBody(body); err == nil {
 				out = append(out, ledger.Record{Key: ledger.RekeyKey(r.LogIndex, uint16(at)), Value: body})
 			}
 		}

@@ -62,28 +62,70 @@ func (n *Node) sendRevocations(peer string, raws ...[]byte) {
 
 const peerPostTimeout = 5 * time.Second
 
-// retryPendingRevocations resubmits accepted revocations that are not yet final, and drops those that can no longer
-// succeed. It runs on the loop, once per tick.
-//
-// If a leader leaves a revocation pending for Config.Withheld, this member stops following that leader. After six times
-// as long, the member stops renewing its cosignature, so relying parties see that the status is stale.
+// retryPendingRevocations starts a recheck of the pending revocations unless one is running, and holds the leader to
+// account for them. It runs on the loop, once per tick.
 func (n *Node) retryPendingRevocations() {
+	n.tickLeaderTime()
+	if n.rechecking.TryLock() {
+		n.views.Go(func() { // Close waits for this goroutine
+			defer n.rechecking.Unlock()
+			n.recheckRevocations()
+		})
+	}
+	n.blameLeader()
+}
+
+// tickLeaderTime credits the time since the last tick to the leader. It runs on the loop.
+func (n *Node) tickLeaderTime() {
+	n.leaderTime.tick(n.cfg.Now(), n.leaderView().leader)
+	n.led.Store(new(n.leaderTime))
+}
+
+// blameLeader stops following a leader that has left a revocation pending for Config.Withheld. After six times as long,
+// the member stops renewing its cosignature, so relying parties see that the status is stale. It runs on the loop.
+func (n *Node) blameLeader() {
 	now := n.cfg.Now()
-	n.leaderTime.tick(now, n.leaderView().leader)
+	oldest := n.stopRenewalIfWithheld(now)
+	if n.machine.Apart() { // the leader is not to blame when too many members are unreachable
+		n.leaderTime.excused = n.leaderTime.total
+	}
+	if engine := n.raft(); engine != nil && n.leaderTime.withheld(oldest) > n.cfg.Withheld {
+		if leader := engine.Depose(); leader != "" {
+			n.deposals.Add(1)
+			n.leaderTime.excuse(leader)
+			n.cfg.Log.Warn("the leader has not ordered a pending revocation; this member will ignore it for a while",
+				"leader", leader, "since", oldest.waited(now))
+		}
+	}
+}
+
+// recheckRevocations resubmits accepted revocations that are not yet final, and drops those that can no longer succeed.
+// It runs beside the loop, and the caller must hold n.rechecking.
+func (n *Node) recheckRevocations() {
+	now := n.cfg.Now()
 	due, over := n.revocations.due(now)
+	t, err := n.acquireTip()
+	if err != nil {
+		return // the node is closing
+	}
+	defer t.release()
+	head, final := t.headState(n.running), t.finalState(n.running)
 	for _, id := range over {
-		n.expireRevocation(id)
+		n.expireRevocation(head, id)
 	}
 	var again, forward [][]byte
 	recheck := selectForRecheck(due)
 	for _, x := range due {
-		if _, err := n.Result(n.running, x.id); err == nil {
+		if n.running.Err() != nil {
+			return
+		}
+		if n.decided(x.id) {
 			n.removeRevocation(x.id) // it became final through catching up, before that part was published
 			continue
 		}
-		why := n.checkAuthorityLost(x)
+		why := n.checkAuthorityLost(x, head, final)
 		if why == nil && recheck[x] && now.Sub(x.since) > n.cfg.Withheld/2 {
-			why = n.checkSuperseded(x)
+			why = n.checkSuperseded(x, head, final)
 		}
 		if why != nil {
 			n.logAbandoned(x.id, why)
@@ -92,38 +134,29 @@ func (n *Node) retryPendingRevocations() {
 		}
 		again = append(again, x.raw)
 		if now.Sub(x.sent) >= n.cfg.Withheld && len(forward) < maxResentPerTick {
-			x.sent = now // only the loop uses this field
+			x.sent = now // only this function uses the field
 			forward = append(forward, x.raw)
 		}
 	}
 	n.rebroadcastRevocations(forward)
-	oldest := n.stopRenewalIfWithheld(now)
-	if n.machine.Apart() { // the leader is not to blame when too many members are unreachable
-		n.leaderTime.excused = n.leaderTime.total
-	}
-	if n.leaderTime.withheld(oldest) > n.cfg.Withheld && n.raft() != nil {
-		if leader := n.raft().Depose(); leader != "" {
-			n.deposals++
-			n.leaderTime.excuse(leader)
-			n.cfg.Log.Warn("the leader has not ordered a pending revocation; this member will ignore it for a while", "leader", leader, "since", oldest.waited(now))
-		}
-	}
-	if len(again) == 0 || !n.resubmitting.CompareAndSwap(false, true) {
+	n.resubmitRevocations(again)
+}
+
+// resubmitRevocations passes revocations to the orderer in the background, unless the previous call is still doing so.
+func (n *Node) resubmitRevocations(raws [][]byte) {
+	if len(raws) == 0 || !n.resubmitting.CompareAndSwap(false, true) {
 		return
 	}
-	n.views.Add(1) // Close waits for this goroutine
-	go func() {
-		defer n.views.Done()
+	n.views.Go(func() { // Close waits for this goroutine
 		defer n.resubmitting.Store(false)
-		for _, raw := range again {
+		for _, raw := range raws {
 			_ = n.engine().Submit(n.running, raw) // a later tick retries
 		}
-	}()
+	})
 }
 
 // selectForRecheck chooses the revocations to validate again in this tick. It takes the oldest of those that the leader
-// is responsible for. It also takes, in rotation, some of the blocked ones, which can stay pending for a long time. It
-// runs on the loop.
+// is responsible for. It also takes, in rotation, some of the blocked ones, which can stay pending for a long time.
 func selectForRecheck(due []*pendingRevocation) map[*pendingRevocation]bool {
 	var ready, idle []*pendingRevocation
 	for _, x := range due {
@@ -153,15 +186,15 @@ func (n *Node) stopRenewalIfWithheld(now time.Time) *pendingRevocation {
 }
 
 // expireRevocation removes a pending revocation whose transaction has expired. If an executed block already contains
-// the transaction, the revocation stays pending until that block is final. It runs on the loop.
-func (n *Node) expireRevocation(id ledger.Hash) {
-	done, err := n.machine.Head().Applied(id)
+// the transaction, the revocation stays pending until that block is final.
+func (n *Node) expireRevocation(head *state.State, id ledger.Hash) {
+	done, err := head.Applied(id)
 	if err != nil {
 		return // the next tick retries
 	}
 	if done == nil {
 		n.logAbandoned(id, reason.New(reason.Expired, ""))
-	} else if _, err := n.Result(n.running, id); err != nil {
+	} else if !n.decided(id) {
 		return
 	}
 	n.removeRevocation(id)
@@ -180,11 +213,10 @@ func (n *Node) logAbandoned(id ledger.Hash, why *reason.Error) {
 //
 // The executed and the final state must agree, and the leader must have led for a while. After a restart, the block
 // that published the certificate may exist only in the orderer's log. Each revocation is checked once per final height,
-// so the check costs nothing while there is no quorum. It runs on the loop.
-func (n *Node) checkSuperseded(x *pendingRevocation) (why *reason.Error) {
-	final := n.machine.Final()
-	height := final.Channel().Height
-	if x.checkedAt == height || n.leaderTime.total[n.leaderTime.leader] < n.cfg.Withheld/2 {
+// so the check costs nothing while there is no quorum.
+func (n *Node) checkSuperseded(x *pendingRevocation, head, final *state.State) (why *reason.Error) {
+	height, led := final.Channel().Height, n.led.Load()
+	if x.checkedAt == height || led.total[led.leader] < n.cfg.Withheld/2 {
 		return nil
 	}
 	x.checkedAt = height
@@ -193,8 +225,8 @@ func (n *Node) checkSuperseded(x *pendingRevocation) (why *reason.Error) {
 		return nil
 	}
 	superseded, permanent := true, true
-	for _, s := range []*state.State{final, n.machine.Head()} {
-		verdicts, err := state.Try(s, tx, n.now(s), n.facts)
+	for _, s := range []*state.State{final, head} {
+		verdicts, err := state.Try(s, tx, n.now(s), n.stateFacts())
 		if err != nil {
 			return nil
 		}
@@ -204,7 +236,7 @@ func (n *Node) checkSuperseded(x *pendingRevocation) (why *reason.Error) {
 	if permanent {
 		return why
 	}
-	n.revocations.setBlocked(x, superseded, n.cfg.Now(), n.leaderTime.total)
+	n.revocations.setBlocked(x, superseded, n.cfg.Now(), led.total)
 	return nil
 }
 
@@ -230,14 +262,14 @@ func allRefused(tx *ledger.Parsed, verdicts []ledger.Verdict) (refused bool, why
 }
 
 // checkAuthorityLost returns why no block can include a pending revocation any more, or nil. That happens when its
-// signer has lost the right to submit it. It runs on the loop.
+// signer has lost the right to submit it.
 //
 // The executed and the final state must agree, because either may be about to change. Time-based refusals do not count,
 // because clocks differ. After a restart, the block that granted the right may exist only in the orderer's log, and the
 // node may learn of a leader before it executes that block again. So nothing counts while there is no leader, and a
 // revocation from before the restart is kept until the leader has led for a while.
-func (n *Node) checkAuthorityLost(x *pendingRevocation) *reason.Error {
-	if leader := n.leaderTime.leader; leader == "" || x.restored && n.leaderTime.total[leader] < n.cfg.Withheld/2 {
+func (n *Node) checkAuthorityLost(x *pendingRevocation, head, final *state.State) *reason.Error {
+	if led := n.led.Load(); led.leader == "" || x.restored && led.total[led.leader] < n.cfg.Withheld/2 {
 		return nil
 	}
 	tx, err := ledger.ParseSubmission(x.raw, ledger.ForLedger)
@@ -245,8 +277,8 @@ func (n *Node) checkAuthorityLost(x *pendingRevocation) *reason.Error {
 		return nil
 	}
 	var why *reason.Error
-	for _, s := range []*state.State{n.machine.Head(), n.machine.Final()} {
-		why, err = state.CheckTransaction(s, tx, n.now(s), n.facts)
+	for _, s := range []*state.State{head, final} {
+		why, err = state.CheckTransaction(s, tx, n.now(s), n.stateFacts())
 		if err != nil || why == nil || why.Code == reason.Replayed || why.Code == reason.Expired || why.Code == reason.ExpiryTooFar {
 			return nil
 		}
@@ -274,9 +306,9 @@ func (h *pendingRevocations) due(now time.Time) (again []*pendingRevocation, ove
 	return again, over
 }
 
-// undecided returns the number of unexpired pending revocations. It also returns the one that a leader could have
-// ordered earliest, or nil, and how long that one has waited. Expired transactions do not count, because no leader can
-// order them.
+// undecided returns the number of unexpired pending revocations. It also returns a copy of the waiting times of the one
+// that a leader could have ordered earliest, or nil, and how long that one has waited. Expired transactions do not count,
+// because no leader can order them.
 func (h *pendingRevocations) undecided(now time.Time) (count int, oldest *pendingRevocation, waits time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -284,14 +316,14 @@ func (h *pendingRevocations) undecided(now time.Time) (count int, oldest *pendin
 		if x.expires > ledger.MillisOf(now) {
 			count++
 			if !x.blocked && (oldest == nil || x.ready.Before(oldest.ready)) {
-				oldest = x
+				oldest = &pendingRevocation{ready: x.ready, led: x.led}
 			}
 		}
 	}
 	return count, oldest, oldest.waited(now)
 }
 
-// waited returns for how long a leader has been able to order x. The caller must be the loop or hold the lock.
+// waited returns for how long a leader has been able to order x.
 func (x *pendingRevocation) waited(now time.Time) time.Duration {
 	if x == nil {
 		return 0

@@ -44,7 +44,7 @@ type pendingRevocation struct {
 	expires   ledger.Millis
 	submitted time.Time // when it was last submitted to the orderer
 	sent      time.Time // when it was last sent to the other members
-	checkedAt uint64    // final height at its last recheck; owned by the loop
+	checkedAt uint64    // final height at its last recheck; owned by recheckRevocations
 	visible   bool      // its file is durable, so readers may see it
 	restored  bool      // it was read from its file when the node started
 
@@ -167,12 +167,12 @@ func (x *pendingRevocation) earliest(since time.Time) time.Time {
 }
 
 // firstRevocation returns the number of entries and bulk targets that tx revokes, or 0 if another pending revocation covers
-// one of them. A transaction with a positive result is exempt from rate limits. It runs on the loop.
+// one of them. A transaction with a positive result is exempt from rate limits.
 func (n *Node) firstRevocation(head *state.State, tx *ledger.Parsed) (int, error) {
 	if !ledger.Revokes(tx) {
 		return 0, nil
 	}
-	indexes, bulk, err := state.Revocations(head, tx, n.now(head), n.facts)
+	indexes, bulk, err := state.Revocations(head, tx, n.now(head), n.stateFacts())
 	if _, refused := errors.AsType[*reason.Error](err); refused {
 		return 0, nil
 	}
@@ -203,28 +203,41 @@ func (n *Node) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte)
 	if !ledger.Revokes(tx) {
 		return nil, nil
 	}
-	// Validate and add in one step on the loop, so that the transaction cannot become final in between and stay pending
-	// forever. The step completes even if the client has gone.
 	var pending *pendingRevocation
-	err := n.run(ctx, func() error {
-		head := n.machine.Head()
-		indexes, bulk, err := state.Revocations(head, tx, n.now(head), n.facts)
-		if err != nil || len(indexes)+len(bulk) == 0 {
+	err := n.onTip(ctx, tx, func(t *tip) error {
+		head := t.headState(context.WithoutCancel(ctx)) // The check completes even if the client has gone.
+		indexes, bulk, err := state.Revocations(head, tx, n.now(head), n.stateFacts())
+		if err != nil {
 			return err
+		}
+		if len(indexes)+len(bulk) == 0 {
+			return reason.New(reason.NothingChanges, "")
 		}
 		shares, err := sharesOf(head, tx)
 		if err != nil {
 			return err
 		}
 		now := n.cfg.Now()
-		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, indexes: indexes, bulk: bulk, since: now, ready: now, expires: tx.Tx.Expires, submitted: now, sent: now, led: n.leaderTime.total}
+		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, indexes: indexes, bulk: bulk, since: now, ready: now,
+			expires: tx.Tx.Expires, submitted: now, sent: now, led: n.led.Load().total}
 		pending, err = n.revocations.take(x)
 		return err
 	})
 	if _, refused := errors.AsType[*reason.Error](err); refused {
-		return nil, nil // it is already committed, or never will be
+		return nil, nil // it is already committed, or revokes nothing
+	}
+	// The loop removes a revocation after it has published the result. It may have done so just before take.
+	if pending != nil && n.decided(tx.ID) {
+		n.removeRevocation(tx.ID)
+		return nil, nil
 	}
 	return pending, err
+}
+
+// decided reports whether readers can see the result of a transaction.
+func (n *Node) decided(id ledger.Hash) bool {
+	_, err := n.Result(n.running, id)
+	return err == nil
 }
 
 // sharesOf returns the ids whose capacity a pending revocation uses: the keys that signed tx, and the organisations

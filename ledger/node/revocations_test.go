@@ -35,14 +35,10 @@ func TestWithheldRevocation(t *testing.T) {
 	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")
 	n := c.Node(other)
 	go n.Submit(c.ctx, raw) // the members must finish it without a waiting client
-	for {
-		if asked, err := n.Deposed(c.ctx); err != nil {
-			t.Fatal("the member still follows the leader")
-		} else if asked {
-			break
-		}
+	for !n.Deposed() {
 		select {
 		case <-c.ctx.Done():
+			t.Fatal("the member still follows the leader")
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

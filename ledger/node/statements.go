@@ -91,6 +91,7 @@ func (n *Node) acceptStatement(tx *ledger.Parsed, a *ledger.CrashStatement) erro
 		return n.fail(fmt.Errorf("storing a crash statement: %w", err))
 	}
 	n.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
+	n.updateTip()
 	n.cfg.Log.Warn("a quorum has refused transactions of the block, and this node resumes", "height", a.Height, "transactions", fmt.Sprintf("%x", a.Transactions))
 	return nil
 }

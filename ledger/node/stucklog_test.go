@@ -57,15 +57,16 @@ func (c *cluster) speedUpClocks(ctx context.Context) {
 	}
 }
 
-// TestIdleLeaderIsReplaced has the leader accept transactions but order none. After StuckAfter, the others must open
-// the next log under another leader and finalise the waiting transactions. An idle leader leaves no evidence, so no
-// member is accused.
-func TestIdleLeaderIsReplaced(t *testing.T) {
+// TestStalledLogIsSealed has the leader accept transactions but order none, and keeps the members from deposing it.
+// After StuckAfter, they must open the next log under another leader and finalise the waiting transactions. An idle
+// leader leaves no evidence, so no member is accused.
+func TestStalledLogIsSealed(t *testing.T) {
 	testtier.Soak(t)
 	// The transactions are already old when the next log opens, so StuckAfter must allow for several elections and a
 	// block on a busy machine.
 	c, idle := newIdleCluster(t, func(cfg *node.Config) {
 		cfg.StuckAfter, cfg.OpenAfter, cfg.Heartbeat = 10*time.Second, time.Minute, time.Second
+		cfg.Withheld = time.Hour
 	})
 	for _, name := range c.Names() {
 		c.publish(name, 2)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ var _ ledger.Submitter = (*Node)(nil)
 
 // Submit implements ledger.Submitter: steps 1 and 9 of the commit path.
 func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	tx, err := n.parsed.submission(submission)
+	tx, err := n.parseInTurn(ctx, submission)
 	if err != nil {
 		return ledger.Result{}, err
 	}
@@ -44,17 +45,15 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 	if done, err := n.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
 		return done, err
 	}
-	sent := n.broadcastEarly(ctx, tx, submission)
 	if err := n.accept(ctx, tx); err != nil {
 		return ledger.Result{}, err
 	}
+	n.markValid(tx.ID)
 	switch x, err := n.addRevocation(ctx, tx, submission); {
 	case err != nil:
 		return ledger.Result{}, err
 	case x != nil:
-		if !sent {
-			n.broadcastRevocation(submission) // the peers write their copies in parallel
-		}
+		n.broadcastRevocation(submission) // the peers write their copies in parallel
 		if err := n.persistRevocation(ctx, x); err != nil {
 			return ledger.Result{}, err
 		}
@@ -88,6 +87,7 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 // only its own result. The leader may be dishonest, or one of the two may be behind, so the client keeps waiting unless
 // this node refuses it too.
 func (n *Node) submitToOrderer(ctx context.Context, tx *ledger.Parsed, submission []byte) error {
+	n.idle.note(overdue{from: n.cfg.Member, tx: tx, raw: submission}, n.cfg.Now())
 	err := n.engine().Submit(ctx, submission)
 	switch why, refused := errors.AsType[*reason.Error](err); {
 	case err == nil:
@@ -125,35 +125,60 @@ func (n *Node) accept(ctx context.Context, tx *ledger.Parsed) error {
 
 // acceptFrom is like accept, for a transaction from a client or a peer.
 func (n *Node) acceptFrom(ctx context.Context, tx *ledger.Parsed, fromPeer bool) error {
-	if err := checkBulkRevocations(tx); err != nil {
+	var statement *ledger.CrashStatement
+	err := n.onTip(ctx, tx, func(t *tip) error {
+		head := t.headState(ctx)
+		if err := cmp.Or(checkBulkRevocations(tx), n.checkRunning(t, head)); err != nil {
+			return err
+		}
+		statement = nil
+		switch a := ledger.CrashStatementOf(tx); {
+		case a != nil && a.Height > head.Channel().Height:
+			statement = a
+			return refusalOr(head.CheckStatementSignatures(tx, n.stateFacts()))
+		case a == nil && t.haltedAt > 0 && !ledger.Revokes(tx):
+			return reason.New(reason.Halted, "%s halted at height %d", n.cfg.Member, t.haltedAt)
+		}
+		return n.acceptable(head, tx, fromPeer)
+	})
+	if err != nil || statement == nil {
 		return err
 	}
-	_, err := onLoop(ctx, n, func() (struct{}, error) { return struct{}{}, n.acceptable(tx, fromPeer) })
-	if err == nil {
-		n.facts.warm(tx)
-	}
+	_, err = onLoop(ctx, n, func() (struct{}, error) {
+		if statement.Height <= n.machine.Head().Channel().Height {
+			return struct{}{}, nil // the block has been executed meanwhile, so the next one decides
+		}
+		return struct{}{}, n.acceptStatement(tx, statement)
+	})
 	return err
 }
 
-// acceptable returns why a transaction cannot be accepted, or nil. It runs on the loop.
-func (n *Node) acceptable(tx *ledger.Parsed, fromPeer bool) error {
+// checkRunning returns why this node accepts no transactions at all, or nil. head is the newest state of t.
+func (n *Node) checkRunning(t *tip, head *state.State) error {
 	if err := n.failed(); err != nil {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
 	}
-	if why := n.machine.Divergence(); why != nil {
-		return reason.New(reason.Diverged, "%v", why)
+	if t.divergence != nil {
+		return reason.New(reason.Diverged, "%v", t.divergence)
 	}
-	if why := n.machine.Outdated(); why != nil {
+	if why := head.CheckProtocolVersion(); why != nil {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, why) // another member may accept it
 	}
-	head := n.machine.Head()
-	switch a := ledger.CrashStatementOf(tx); {
-	case a != nil && a.Height > head.Channel().Height:
-		return n.acceptStatement(tx, a)
-	case a == nil && n.halted() && !ledger.Revokes(tx):
-		return reason.New(reason.Halted, "%s halted at height %d", n.cfg.Member, n.unfinished().Height)
+	return nil
+}
+
+// checkRekeys returns ledger.ErrBusy if tx rekeys a device whose key has a pending revocation.
+func (n *Node) checkRekeys(tx *ledger.Parsed) error {
+	if n.revocations.rekeysRevokedKey(tx) {
+		return fmt.Errorf("%w: the device's current key has a pending revocation", ledger.ErrBusy)
 	}
-	refusal, err := state.CheckTransaction(head, tx, n.now(head), n.facts)
+	return nil
+}
+
+// acceptable returns why a transaction cannot be accepted after the state head. Otherwise it verifies the signatures of
+// the certificates, and returns nil.
+func (n *Node) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) error {
+	refusal, err := state.CheckTransaction(head, tx, n.now(head), n.stateFacts())
 	switch {
 	case err != nil:
 		return err
@@ -161,8 +186,9 @@ func (n *Node) acceptable(tx *ledger.Parsed, fromPeer bool) error {
 		return nil // it is committed but not yet final, so wait for its result
 	case refusal != nil:
 		return refusal
-	case n.revocations.rekeysRevokedKey(tx):
-		return fmt.Errorf("%w: the device's current key has a pending revocation", ledger.ErrBusy)
+	}
+	if err := n.checkRekeys(tx); err != nil {
+		return err
 	}
 	// If any signer is entitled, registered keys are not rate-limited.
 	answered := slices.ContainsFunc(tx.Tx.Signers, head.Entitled)
@@ -180,14 +206,18 @@ func (n *Node) acceptable(tx *ledger.Parsed, fromPeer bool) error {
 	}
 	// A peer gets all that a block allows, because a member stops following a leader that refuses its pending revocation.
 	if !fromPeer {
-		if refusal, err = state.CheckAllowance(head, tx, n.now(head), n.facts); refusal != nil {
+		if refusal, err = state.CheckAllowance(head, tx, n.now(head), n.stateFacts()); refusal != nil {
 			return refusal
 		}
 	}
-	if err == nil && urgent(tx) {
+	if err != nil {
+		return err
+	}
+	if urgent(tx) {
 		n.pause.note(tx.ID)
 	}
-	return err
+	n.facts.warm(tx)
+	return nil
 }
 
 // now returns the time that a block proposed now would have.
@@ -195,48 +225,26 @@ func (n *Node) now(head *state.State) ledger.Millis {
 	return max(ledger.MillisOf(n.cfg.Now()), head.Channel().Time+1)
 }
 
-// DryRun implements ledger.Submitter.
-func (n *Node) DryRun(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
-	tx, err := parseSubmission(submission, ledger.ForDryRun)
-	if err == nil {
-		err = checkBulkRevocations(tx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if tx.Tx.Work > 0 || n.cfg.Replica != nil {
-		return n.tryCalls(ctx, tx)
-	}
-	// Authenticate first, so that a stranger cannot make the node verify a thousand signatures. Then verify those
-	// outside the loop, which has blocks to execute.
-	if _, err := onLoop(ctx, n, func() (struct{}, error) {
-		head := n.machine.Head()
-		refusal, err := state.CheckTransaction(head, tx, n.now(head), n.facts)
-		if refusal != nil {
-			err = refusal
-		}
-		return struct{}{}, err
-	}); err != nil {
-		return nil, err
-	}
-	n.facts.warm(tx)
-	return onLoop(ctx, n, func() ([]ledger.Verdict, error) {
-		head := n.machine.Head()
-		return state.Try(head, tx, n.now(head), n.facts)
-	})
-}
-
 func (n *Node) wait(id ledger.Hash) chan answer {
 	w := make(chan answer, 1)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	ws := n.waiters[id]
-	if len(ws.to) == 0 {
-		ws.since = n.cfg.Now()
-	}
 	ws.to = append(ws.to, w)
 	n.waiters[id] = ws
 	return w
+}
+
+// markValid records that this node has accepted a transaction. Only then do its clients count as waiting for the log,
+// because anybody could otherwise have an idle log sealed.
+func (n *Node) markValid(id ledger.Hash) {
+	now := n.cfg.Now()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if ws, ok := n.waiters[id]; ok && ws.since.IsZero() {
+		ws.since = now
+		n.waiters[id] = ws
+	}
 }
 
 func (n *Node) forget(id ledger.Hash, w chan answer) {
@@ -317,10 +325,17 @@ func checkBulkRevocations(tx *ledger.Parsed) error {
 // urgent reports whether a transaction belongs in the urgent lane, ahead of publications. It does if it has only status
 // changes and bulk revocations, or if it revokes something and has at most maxMixed operations.
 func urgent(tx *ledger.Parsed) bool {
-	for _, b := range tx.Bodies {
-		if op, _, err := ledger.ParseBody(b); err != nil || op != ledger.OpStatus && op != ledger.OpBulkRevocation {
-			return len(tx.Bodies) <= maxMixed && ledger.Revokes(tx)
-		}
+	if slices.ContainsFunc(tx.Bodies, func(b []byte) bool { return !changesStatus(b) }) {
+		return len(tx.Bodies) <= maxMixed && ledger.Revokes(tx)
 	}
 	return true
+}
+
+// changesStatus reports whether body is a status change or a bulk revocation.
+func changesStatus(body []byte) bool {
+	if !ledger.Announces(body, ledger.OpStatus) && !ledger.Announces(body, ledger.OpBulkRevocation) {
+		return false
+	}
+	_, _, err := ledger.ParseBody(body)
+	return err == nil
 }

@@ -183,8 +183,8 @@ func TestLeaderNotBlamedWithoutQuorum(t *testing.T) {
 		}
 		c.SetClock(name, 2*time.Minute)
 	}
-	if asked, err := follower.Deposed(ctx); err != nil || asked {
-		t.Errorf("the member deposed its leader: %v, %v", asked, err)
+	if follower.Deposed() {
+		t.Error("the member deposed its leader")
 	}
 }
 

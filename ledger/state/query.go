@@ -20,6 +20,26 @@ func (s *State) On(snapshot Store) *State {
 	return &State{store: snapshot, registry: s.registry, chunks: s.chunks, frontier: s.frontier, channel: s.channel}
 }
 
+// Frozen is a copy of a state that need not be final. It is safe for concurrent use.
+type Frozen struct{ top *State }
+
+// Freeze returns a copy of s that stays the same when s or its parents are detached. It copies no records.
+func (s *State) Freeze() Frozen {
+	top := s.On(nil)
+	top.writes = s.writes
+	for l, to := s.parent, top; l != nil; l, to = l.parent, to.parent {
+		to.parent = &State{writes: l.writes}
+	}
+	return Frozen{top}
+}
+
+// On returns the frozen state for use by one goroutine. The snapshot must show the store as it was at the time of Freeze.
+func (f Frozen) On(snapshot Store) *State {
+	s := f.top.On(snapshot)
+	s.parent = f.top
+	return s
+}
+
 // Query runs a query of a contract on a snapshot of the final state s. It is safe to call from any goroutine. A
 // *reason.Error is the contract's outcome. Any other error means that the store failed.
 func Query(s *State, snapshot Scanner, q contract.Query, now ledger.Millis, facts Facts) (result []byte, next string, err error) {
