@@ -57,14 +57,15 @@ type ImportedDevice struct {
 
 // An ImportedCertificate is one organisation's import of one certificate.
 type ImportedCertificate struct {
-	_        struct{} `cbor:",toarray"`
-	By       OrgID
-	DER      Hash
-	LogIndex uint64 // log index on the main channel
-	NotAfter Millis
-	Since    Millis // block time of the import
-	Log      uint64 // the log of the receipt's checkpoint
-	Cosigned uint64 // the Unix time of that checkpoint's cosignatures
+	_         struct{} `cbor:",toarray"`
+	By        OrgID
+	DER       Hash
+	LogIndex  uint64 // log index on the main channel
+	NotAfter  Millis
+	Since     Millis // block time of the import
+	Log       uint64 // the log of the receipt's checkpoint
+	Cosigned  uint64 // the Unix time of that checkpoint's cosignatures
+	Published Millis // block time of the publication on the main channel
 }
 
 // A MainChunk is the newest status chunk of the main channel that this channel has seen.
@@ -77,6 +78,12 @@ type MainChunk struct {
 	Log      uint64 `cbor:"6,keyasint"` // the log of the tree that proved the statuses
 	// Continuations are those of the epoch that proved the statuses.
 	Continuations Continuations `cbor:"7,keyasint,omitempty"`
+	BlockTime     Millis        `cbor:"8,keyasint"` // of that epoch's block
+}
+
+// Position returns the position of the epoch that proved the statuses.
+func (c *MainChunk) Position() EpochPosition {
+	return EpochPosition{Log: c.Log, BlockTime: c.BlockTime, Continuations: c.Continuations}
 }
 
 // Lost reports whether the main channel has lost a certificate's entry, as far as the chunk shows. The status at its log
@@ -127,10 +134,12 @@ func (c *MainChunk) Update(number uint64, next Chunk, continuations Continuation
 }
 
 // Status returns the certificate's status at a time. It is NoStatus if the status has lapsed or was never relayed, or
-// if the certificate has expired or was lost.
+// if the certificate has expired, or if it or its status was lost.
 func (c ImportedCertificate) Status(get GetRecord, now Millis) (Status, error) {
 	var chunk MainChunk
-	if _, err := get.Into(RecordMainChunk, MainChunkKey(c.LogIndex), &chunk); err != nil || chunk.Lost(c) {
+	_, err := get.Into(RecordMainChunk, MainChunkKey(c.LogIndex), &chunk)
+	entry := EntryPosition{Index: c.LogIndex, BlockTime: c.Published, Log: c.Log, Cosigned: c.Cosigned}
+	if err != nil || chunk.Position().Covers(entry) != nil {
 		return NoStatus, err
 	}
 	status := chunk.Statuses.Get(c.LogIndex)

@@ -32,7 +32,7 @@ type Head struct {
 	Size    uint64
 	Root    Hash
 	Note    []byte    // the checkpoint, signed by the log key and cosigned by a quorum
-	Time    time.Time // the (f+1)-th latest cosignature time, so an honest member attested to this time or a later one
+	Time    time.Time // the q-th latest cosignature time; no larger tree was final before it
 }
 
 // RecordKind identifies a type of record in the final state. The comment on each kind gives its key and its value.

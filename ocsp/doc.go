@@ -2,8 +2,8 @@
 // 5019 and supports the nonce of RFC 9654. It makes no decisions of its own: it reads the ledger's final state through
 // a [Source] and reports it.
 //
-// A response never claims to be fresher than the state it was read from. Its thisUpdate is the time that at least one
-// honest member attested for the newest final checkpoint, and is never taken from this node's clock. The responder
+// A response never claims to be fresher than the state it was read from. Its thisUpdate is the time that a quorum of
+// members attested for the newest final checkpoint, and is never taken from this node's clock. The responder
 // reads that time before it reads any status.
 //
 // A response has one answer for each certificate in the request, and repeats each CertID byte for byte. Requests must

@@ -44,7 +44,7 @@ func cosignatureTimes(t *testing.T, note []byte, consortium string) (out []int64
 }
 
 // TestOverALedger queries a responder at one of four members, and verifies the attached proofs with only the policy.
-// With f = 1, thisUpdate is the second latest cosignature time, whatever the node's clock says.
+// With a quorum of three, thisUpdate is the third latest cosignature time, whatever the node's clock says.
 func TestOverALedger(t *testing.T) {
 	cl := nodetest.NewCluster(t, 31, 4)
 	names := cl.Names()
@@ -89,7 +89,7 @@ func TestOverALedger(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The checkpoint may have been cosigned again meanwhile.
-		if old, now := cosignatureTimes(t, before.Note, cl.C.Set.Consortium), cosignatureTimes(t, after.Note, cl.C.Set.Consortium); got.ThisUpdate.Unix() < old[1] || got.ThisUpdate.Unix() > now[1] {
+		if old, now := cosignatureTimes(t, before.Note, cl.C.Set.Consortium), cosignatureTimes(t, after.Note, cl.C.Set.Consortium); got.ThisUpdate.Unix() < old[2] || got.ThisUpdate.Unix() > now[2] {
 			t.Errorf("thisUpdate %d; cosignature times %v, then %v", got.ThisUpdate.Unix(), old, now)
 		}
 		var value []byte

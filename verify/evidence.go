@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -31,8 +32,8 @@ type Source interface {
 // With an error, it also returns the results that it had already verified.
 //
 // more is optional. It returns a verified status from another source, such as a snapshot, for the certificate's log
-// index. If either status is revoked, Weigh uses that one, and otherwise it uses the newer one. If more returns
-// [ErrNotCovered], Weigh uses e.Status alone.
+// index. If either status is revoked, Verify uses that one, and otherwise it uses the newer one. If more returns
+// [ErrNotCovered] or a status from before the certificate, Verify uses e.Status alone.
 func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge time.Duration, more func(index uint64) (*VerifiedStatus, error)) (*Published, *VerifiedStatus, error) {
 	if len(e.Receipt) == 0 {
 		return nil, nil, reason.New(reason.NoEvidence, "no receipt")
@@ -41,27 +42,12 @@ func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge
 	if err != nil {
 		return nil, nil, err
 	}
-	var status *VerifiedStatus
 	if t, ok := p.(*Trust); ok {
 		p = t.FollowReceipt(e.Receipt)
 	}
-	if len(e.Status) > 0 {
-		if status, err = Status(p, e.Status, pub.LogIndex); err != nil {
-			return pub, nil, err
-		}
-	}
-	if more != nil {
-		other, err := more(pub.LogIndex)
-		code, _ := reason.CodeOf(err)
-		switch {
-		case code == reason.IndexNotCovered && status != nil: // the certificate is newer than the other source
-			other = status
-		case err != nil:
-			return pub, status, err
-		}
-		if status == nil || other.Status == ledger.Revoked || status.Status != ledger.Revoked && other.newer(status) {
-			status = other
-		}
+	status, err := e.chooseStatus(p, pub, more)
+	if err != nil {
+		return pub, status, err
 	}
 	if err := Verdict(pub, status, der, now, maxAge); err != nil {
 		return pub, status, err
@@ -72,12 +58,43 @@ func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge
 	return pub, status, nil
 }
 
-// newer reports whether s describes a later state than the other status. It compares tree sizes first, because all logs
-// of a channel share one tree. Times only break ties, because they depend on the members' clocks and an older tree can
-// be cosigned again later.
-func (s *VerifiedStatus) newer(than *VerifiedStatus) bool {
-	if s.Size != than.Size {
-		return s.Size > than.Size
+// chooseStatus returns the status that decides about a certificate, or nil if there is none. It joins each status with
+// the receipt before it chooses, so that the status of a lost entry can never displace the right one.
+func (e *Evidence) chooseStatus(p tlog.NoteVerifier, pub *Published,
+	more func(index uint64) (*VerifiedStatus, error)) (status *VerifiedStatus, err error) {
+	if len(e.Status) > 0 {
+		if status, err = Status(p, e.Status, pub.LogIndex); err == nil {
+			err = status.Describes(pub)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
-	return s.AsOf.After(than.AsOf)
+	if more == nil {
+		return status, nil
+	}
+	other, err := more(pub.LogIndex)
+	if err == nil {
+		err = other.Describes(pub)
+	}
+	switch code, _ := reason.CodeOf(err); {
+	case code == reason.IndexNotCovered && status != nil: // the certificate is newer than the other source
+		return status, nil
+	case err != nil:
+		return status, err
+	case status == nil || other.Status == ledger.Revoked || status.Status != ledger.Revoked && other.newer(status):
+		return other, nil
+	}
+	return status, nil
+}
+
+// newer reports whether s describes a later state than the other status. The tree after a loss can be smaller than the
+// one before it, so sizes count only within one history. Times only break ties, because they depend on the members'
+// clocks.
+func (s *VerifiedStatus) newer(than *VerifiedStatus) bool {
+	history := 0
+	if s.position != nil && than.position != nil {
+		history = s.position.Compare(*than.position)
+	}
+	return cmp.Or(history, cmp.Compare(s.Size, than.Size), s.AsOf.Compare(than.AsOf)) > 0
 }

@@ -40,6 +40,8 @@ var storedVectors = map[string]string{
 	"log-of-others":        "receipt: origin with another channel, log 1",
 	"block-of-log-7":       "epoch: a block of log 7 under log 1",
 	"lost-receipt":         "continuation: a lost receipt with a status",
+	"lost-status":          "continuation: an epoch of an earlier block, as a status",
+	"two-of-four-renew":    "a liar and a member that is behind say that an old tree is new",
 	"snapshot-good":        "snapshot: ACME-R2",
 	"snapshot-revoked":     "snapshot: ACME-K2",
 	"snapshot-old-bits":    "snapshot: the chunks of an older epoch",

@@ -23,14 +23,19 @@ type Epoch struct {
 	LogIndex          uint64 // log index of the epoch entry
 	Size              uint64 // size of the tree, which is LogIndex + 1
 	Root              ledger.Hash
-	AsOf              time.Time // the (f+1)-th latest cosignature time, which Fresh checks
+	AsOf              time.Time // the checkpoint's time, which Fresh checks; see [tlog.Verified]
 	StatusRoot        ledger.Hash
 	MemberSet         ledger.Hash              // hash of the active member-set document
 	Height            uint64                   // height of the epoch's block
 	Suspended         *ledger.SuspendedMembers // the suspended members; nil if there are none
 	QuorumRevocations *ledger.Hash             // see [ledger.Epoch]
 
-	continuations ledger.Continuations
+	position ledger.EpochPosition
+}
+
+// statusOf returns all that the epoch itself contributes to the status of an entry.
+func (e *Epoch) statusOf(index uint64) *VerifiedStatus {
+	return &VerifiedStatus{LogIndex: index, Size: e.Size, AsOf: e.AsOf, MemberSet: e.MemberSet, position: new(e.position)}
 }
 
 // Fresh checks the age of the epoch, as [VerifiedStatus.Fresh] does for a status.
@@ -48,16 +53,7 @@ func LastEpoch(p tlog.NoteVerifier, receipt []byte) (*Epoch, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := lastEpoch(proof, v, raw)
-	if err != nil {
-		return nil, err
-	}
-	h, err := ledger.ParseHeader(e.Header.Header)
-	if err != nil {
-		return nil, reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", proof.Index, err)
-	}
-	return &Epoch{Origin: v.Origin, LogIndex: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time), StatusRoot: e.StatusRoot,
-		MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended, QuorumRevocations: e.QuorumRevocations, continuations: e.Continuations}, nil
+	return lastEpoch(proof, v, raw)
 }
 
 // A Snapshot is a verified status snapshot, which gives the status of every log entry before its epoch. It is immutable
@@ -247,5 +243,7 @@ func (s *Snapshot) VerifiedStatus(index uint64) (*VerifiedStatus, error) {
 	if status == ledger.NoStatus {
 		return nil, reason.New(reason.NoStatus, "entry %d", index)
 	}
-	return &VerifiedStatus{LogIndex: index, Status: status, Size: s.Size, AsOf: s.AsOf, MemberSet: s.MemberSet, continuations: s.continuations}, nil
+	verified := s.statusOf(index)
+	verified.Status = status
+	return verified, nil
 }

@@ -114,6 +114,7 @@ func (s *suite) snapshots() {
 	s.snapshot("a quorum less one", "quorum-not-reached", mutated(func(d *draft) { d.members = d.members[:2] }))
 	s.snapshot("one member twice", "duplicate-cosigner", mutated(func(d *draft) { d.members = append(d.members[:2], d.members[0]) }))
 	s.snapshot("one liar claims a new time", "stale", mutated(times(asOf, asOf-86400, asOf-86400)))
+	s.snapshot("a liar and a member that is behind claim a new time", "stale", mutated(times(asOf, asOf, asOf-86400)))
 	s.snapshot("from the future", "from-the-future", mutated(times(asOf+86400, asOf+86400, asOf+86400)))
 	s.snapshot("too old", "stale", mutated(times(asOf-86400, asOf-86400, asOf-86400)))
 	s.snapshot("the extra data of a status proof", "bad-extra", mutated(func(d *draft) {

@@ -12,11 +12,13 @@ import (
 type Written struct {
 	LogIndex uint64 // the index of the write entry
 	ledger.WriteEntry
+
+	position ledger.EntryPosition
 }
 
 // Write verifies the receipt of a write to a contract's key. It does not show that the value is still current.
 func Write(p tlog.NoteVerifier, receipt []byte, contract, key string) (*Written, error) {
-	proof, _, raw, err := Entry(p, receipt, nil)
+	proof, v, raw, err := Entry(p, receipt, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +26,7 @@ func Write(p tlog.NoteVerifier, receipt []byte, contract, key string) (*Written,
 	if err != nil || entry.Write == nil || entry.Write.Contract != contract || string(entry.Write.Key) != key {
 		return nil, reason.New(reason.NotAValue, "entry %d", proof.Index)
 	}
-	return &Written{LogIndex: proof.Index, WriteEntry: *entry.Write}, nil
+	return &Written{LogIndex: proof.Index, WriteEntry: *entry.Write, position: entry.Position(proof.Index, v)}, nil
 }
 
 // Value verifies that a write was the current one for a contract's key at most maxAge before now. Its Value is empty
@@ -34,7 +36,7 @@ func Value(p tlog.NoteVerifier, receipt, status []byte, contract, key string, no
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err := StatusOf(p, status, receipt)
+	s, err := statusAt(p, status, w.position)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -97,13 +97,16 @@ func (s *suite) checkpoints() {
 	s.status("cosignature at time 1", "stale", times(1, 1, asOf))
 	s.status("cosignature at time 2^63-1", "from-the-future", times(math.MaxInt64, math.MaxInt64, math.MaxInt64))
 	s.status("cosignature at time 2^63-1, one", "good", times(asOf, math.MaxInt64, asOf))
-	// With f = 1, the second latest time counts.
+	// With a quorum of three, the third latest time counts.
 	old := asOf - 86400
 	s.status("one liar of four says that an old tree is new", "stale", times(old, asOf, old))
 	s.status("one liar of four, all cosigned", "stale", times(old, old, asOf, old))
-	s.status("two of four attest to a new time", "good", times(asOf, old, asOf))
+	s.status("a liar and a member that is behind say that an old tree is new", "stale", times(asOf, old, asOf))
+	s.status("a liar and a member that is behind, all cosigned", "stale", times(asOf, old, asOf, old))
+	s.status("one liar of four backdates", "good", times(asOf, old, asOf, asOf))
 	s.status("one liar of four is in the future", "good", times(asOf+9999, asOf, asOf))
-	s.status("two of four are in the future", "from-the-future", times(asOf+9999, asOf, asOf+9999))
+	s.status("two of four are in the future", "good", times(asOf+9999, asOf, asOf+9999))
+	s.status("three of four are in the future", "from-the-future", times(asOf+9999, asOf, asOf+9999, asOf+9999))
 	s.receipt("good: a receipt of any time", "good", times(old, 1, old))
 }
 

@@ -173,7 +173,8 @@ func (s *suite) entries() {
 	s.entry("entry: effects of zero bytes", "good", opEntry(body, set(set(set(fx(), 1, make([]byte, 16)), 6, target), 9, target)))
 	s.entry("entry: effects of 1,000 runs", "good", opEntry(body, set(fx(), 5, slices.Repeat([]any{[]uint64{0, 0, 0}}, 1000))))
 	s.entry("entry: effects with few keys", "good", opEntry(body, map[uint64]any{10: uint64(0), 13: uint64(0)}))
-	s.entry("entry: large numbers", "good", opEntry(body, set(set(fx(), 10, uint64(math.MaxUint64)), 8, uint64(math.MaxUint64))))
+	s.entry("entry: large numbers", "good", opEntry(body, set(fx(), 8, uint64(math.MaxUint64))))
+	s.entry("entry: a time after every epoch", "index-not-covered", opEntry(body, set(fx(), 10, uint64(math.MaxUint64))))
 	s.entry("entry: an unknown profile", "good", opEntry(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: math.MaxUint64, Certificate: der}), fx()))
 
 	s.entry("entry: a transaction posing as a publication", bad, (&ledger.TxEntry{Envelope: body, Codes: []reason.Code{0}}).Encode())

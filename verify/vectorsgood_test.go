@@ -26,7 +26,7 @@ func (s *suite) good(t testing.TB) {
 	}
 	seven := smallWorld(t, 7)
 	index, der := seven.indexOf["ACME-1"], seven.certs["ACME-1"]
-	for liars, want := range map[int]string{1: "stale", 2: "stale", 3: "good"} {
+	for liars, want := range map[int]string{1: "stale", 2: "stale", 3: "stale", 4: "stale", 5: "good"} {
 		s.add(fmt.Sprintf("7 members, %d say that an old tree is new", liars), want, func(v *vector) {
 			ts := slices.Repeat([]int64{asOf - 86400}, 5)
 			for i := range liars {

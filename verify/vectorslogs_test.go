@@ -5,7 +5,9 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -39,7 +41,7 @@ func (s *suite) logs() {
 	w := s.four
 	for _, log := range []uint64{1, 7, math.MaxUint64} {
 		policy := w.c.Set.Policy(log).Format()
-		s.both(fmt.Sprintf("good: cosigned again in log %d", log), "good", in(log))
+		s.status(fmt.Sprintf("status: good: cosigned again in log %d", log), "good", in(log))
 		s.add(fmt.Sprintf("log %d: by the policy of log 0", log), "good", func(v *vector) {
 			v.Receipt = w.receiptOf(w.indexOf["ACME-A"], w.size(), v.Cert).do(in(log))
 			v.Status = w.statusOf(w.indexOf["ACME-A"], w.size(), 0).do(in(log))
@@ -84,6 +86,7 @@ func (s *suite) logs() {
 	s.collidingKeyIDs()
 	s.epochsOfLogs()
 	s.continuations()
+	s.lostStatuses()
 }
 
 // collidingKeys are two keys with the same note key id in log 1. A search through about 10^5 keys found them.
@@ -247,31 +250,58 @@ func (s *suite) continuations() {
 	}
 }
 
-func TestStatusOfRefusesALostReceipt(t *testing.T) {
-	found := 0
+// lostStatuses adds vectors whose status may be that of a lost entry at the receipt's log index.
+func (s *suite) lostStatuses() {
+	w := s.four
+	end, index := w.size()-1, w.indexOf["ACME-A"]
+	published := testkit.Must(ledger.ParseEntry(w.entries[index])).Op.Effects.Time
+	for _, c := range []struct {
+		name, want      string
+		receipt, status uint64        // their logs
+		earlier         ledger.Millis // how long before the entry's block the epoch's block was
+	}{
+		{"of the entry's own block", "good", 0, 0, 0},
+		{"of an earlier block", "index-not-covered", 0, 0, 1},
+		{"of an earlier block in a log that no copy showed", "index-not-covered", 4, 2, 1},
+		{"three logs before the receipt", "good", 3, 0, 0},
+		{"four logs before the receipt", "index-not-covered", 4, 0, 0},
+		{"many logs before the receipt", "index-not-covered", math.MaxUint64, 1, 0},
+		{"just before the last log", "good", math.MaxUint64, math.MaxUint64 - 1, 0},
+	} {
+		epoch := testkit.Must(ledger.ParseEntry(w.entries[end])).Epoch
+		h := testkit.Must(epoch.Header.Decode())
+		h.Time = published - c.earlier
+		epoch.Header = ledger.SignHeader(h, w.c.Key("ca-a/block"))
+		other := w.with(map[uint64][]byte{end: epoch.Encode()})
+		for kind, status := range map[string][]byte{
+			"status":   other.statusOf(index, w.size(), 0).do(in(c.status)),
+			"snapshot": other.snapshot(w.size(), in(c.status)),
+		} {
+			s.add(fmt.Sprintf("continuation: an epoch %s, as a %s", c.name, kind), c.want, func(v *vector) {
+				v.Receipt, v.Status = w.receiptOf(index, w.size(), v.Cert).do(in(c.receipt)), status
+			})
+		}
+	}
+}
+
+// TestEveryCallerJoinsAlike checks that StatusOf and Evidence refuse the same pairs of proofs as Verdict does.
+func TestEveryCallerJoinsAlike(t *testing.T) {
+	policy, found := made().four.c.Set.Policy(0), 0
 	for _, v := range vectors(t) {
 		if !strings.HasPrefix(v.Name, "continuation: ") || !strings.HasSuffix(v.Name, " status") {
 			continue
 		}
 		found++
-		_, err := verify.StatusOf(made().four.c.Set.Policy(0), v.Status, v.Receipt)
-		if code, _ := reason.CodeOf(err); (err == nil) != (v.Want == "good") || err != nil && code != reason.ReceiptMismatch {
-			t.Errorf("%s: %v", v.Name, err)
+		_, statusErr := verify.StatusOf(policy, v.Status, v.Receipt, v.Cert)
+		e := verify.Evidence{Receipt: v.Receipt, Status: v.Status}
+		_, _, evidenceErr := e.Verify(policy, v.Cert, time.Unix(v.Now, 0), time.Hour, nil)
+		for _, err := range []error{statusErr, evidenceErr} {
+			if code, _ := reason.CodeOf(err); (err == nil) != (v.Want == "good") || err != nil && code.String() != v.Want {
+				t.Errorf("%s: got %v, want %s", v.Name, err, v.Want)
+			}
 		}
 	}
-	if found != 5 {
+	if found != 12 {
 		t.Errorf("found %d vectors", found)
-	}
-}
-
-func TestStatusOfRefusesAStatusThatMayBeLost(t *testing.T) {
-	w := made().four
-	index := w.indexOf["ACME-A"]
-	status := w.statusOf(index, w.size(), 0).file()
-	for log, want := range map[uint64]reason.Code{ledger.ContinuationGap - 1: reason.Accepted, ledger.ContinuationGap: reason.Stale} {
-		_, err := verify.StatusOf(w.c.Set.Policy(0), status, w.receiptOf(index, w.size(), w.certs["ACME-A"]).do(in(log)))
-		if code, _ := reason.CodeOf(err); code != want || (err == nil) != (want == reason.Accepted) {
-			t.Errorf("a receipt of log %d: got %v, want %s", log, err, want)
-		}
 	}
 }

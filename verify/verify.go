@@ -36,7 +36,7 @@ type Published struct {
 	Effects   ledger.Effects
 	Log       uint64    // log number of the receipt's checkpoint
 	Size      uint64    // tree size of the receipt's checkpoint
-	CheckedAt time.Time // the (f+1)-th latest cosignature time, so an honest member attested to it or a later one
+	CheckedAt time.Time // the time of that checkpoint; see [tlog.Verified]
 	DER       [32]byte  // SHA-256 of the certificate
 }
 
@@ -45,7 +45,7 @@ type VerifiedStatus struct {
 	LogIndex       uint64
 	Status         ledger.Status
 	Size           uint64
-	AsOf           time.Time                    // the (f+1)-th latest cosignature time, which Fresh checks
+	AsOf           time.Time                    // the checkpoint's time, which Fresh checks; see [tlog.Verified]
 	Cause          *ledger.StatusCause          // the entry that last changed the status; nil if none did, or if from a snapshot
 	Change         *ledger.StatusChange         // the status change that Cause made or implied
 	BulkRevocation *ledger.BulkRevocationEffect // set instead of Change if Cause is a bulk revocation; see CheckBulkRevocations
@@ -53,8 +53,7 @@ type VerifiedStatus struct {
 	By             ledger.Authority
 
 	bulkRevocations []ledger.BulkRevocationEffect // all bulk revocations that Cause enacted
-	continuations   ledger.Continuations
-	log             uint64 // of a status proof's checkpoint
+	position        *ledger.EpochPosition         // nil if the caller has built the status itself
 
 	MemberSet ledger.Hash // hash of the member-set document that was active at the epoch
 }
@@ -131,7 +130,7 @@ func arguments(op *ledger.OpEntry) any {
 
 // Status verifies a status proof for the entry at the given log index, which is usually Published.LogIndex. A nil error
 // means only that the proof is valid. The status may be revoked or suspended, and the proof may be old. [Verdict]
-// checks both.
+// checks both, and that the status describes the receipt's entry.
 func Status(p tlog.NoteVerifier, status []byte, index uint64) (*VerifiedStatus, error) {
 	proof, err := tlog.ParseProof(status)
 	if err != nil {
@@ -152,7 +151,7 @@ func Status(p tlog.NoteVerifier, status []byte, index uint64) (*VerifiedStatus, 
 	if index >= proof.Index {
 		return nil, reason.New(reason.IndexNotCovered, "entry %d is not before the epoch at index %d", index, proof.Index)
 	}
-	s := &VerifiedStatus{LogIndex: index, Size: v.Size, AsOf: unix(v.Time), MemberSet: epoch.MemberSet, continuations: epoch.Continuations, log: v.Log()}
+	s := epoch.statusOf(index)
 	if s.Status, err = chunkStatus(x, epoch.StatusRoot, proof.Index, index); err != nil {
 		return nil, err
 	}
@@ -162,39 +161,50 @@ func Status(p tlog.NoteVerifier, status []byte, index uint64) (*VerifiedStatus, 
 	return s, s.cause(x.Cause, v)
 }
 
-// StatusOf is like [Status], for the entry of a receipt that the caller has verified. It also checks that the entry was not
-// lost, which [Verdict] does for certificates. The error then has the code reason.ReceiptMismatch. If the status proof
-// is so much older than the receipt that it may describe a lost entry, the code is reason.Stale.
-func StatusOf(p tlog.NoteVerifier, status, receipt []byte) (*VerifiedStatus, error) {
-	proof, err := tlog.ParseProof(receipt)
+// StatusOf verifies the receipt of any log entry, as [Entry] does, and then the status proof of that entry. It makes
+// the check of [VerifiedStatus.Describes]. If p is a [tlog.CachingVerifier], a receipt that the caller has just
+// verified costs no further signature checks.
+func StatusOf(p tlog.NoteVerifier, status, receipt, der []byte) (*VerifiedStatus, error) {
+	proof, v, raw, err := Entry(p, receipt, der)
 	if err != nil {
 		return nil, err
 	}
-	checkpoint, signatures, err := tlog.ParseNote(proof.Note)
+	entry, err := ledger.ParseEntry(raw)
 	if err != nil {
-		return nil, err
+		return nil, reason.New(reason.NoStatus, "entry %d: %v", proof.Index, err)
 	}
-	s, err := Status(p, status, proof.Index)
-	if err != nil {
-		return nil, err
-	}
-	if checkpoint.Log() >= s.log+ledger.ContinuationGap {
-		return nil, reason.New(reason.Stale, "the status proof is from log %d, whose entries log %d may have lost", s.log, checkpoint.Log())
-	}
-	return s, s.checkNotLost(checkpoint.Log(), tlog.EarliestTime(signatures))
+	return statusAt(p, status, entry.Position(proof.Index, v))
 }
 
-// checkNotLost checks that a receipt is for the entry that s describes. Its checkpoint is in the given log, and was cosigned
-// at the given Unix time.
-func (s *VerifiedStatus) checkNotLost(log, cosigned uint64) error {
-	if s.continuations.Lost(s.LogIndex, log, cosigned) {
-		return reason.New(reason.ReceiptMismatch, "the receipt's entry %d was lost when the log continued from an older copy", s.LogIndex)
+// statusAt verifies a status proof, and that it describes the entry at a position.
+func statusAt(p tlog.NoteVerifier, status []byte, entry ledger.EntryPosition) (*VerifiedStatus, error) {
+	s, err := Status(p, status, entry.Index)
+	if err == nil {
+		err = s.position.Covers(entry)
 	}
-	return nil
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Describes checks that s is the status of the published certificate. An equal log index does not show that, because a
+// channel uses log indexes again after it has lost entries. [Verdict] makes this check. The error has the code
+// reason.ReceiptMismatch or reason.IndexNotCovered; see [ledger.EpochPosition.Covers].
+func (s *VerifiedStatus) Describes(pub *Published) error {
+	if s.LogIndex != pub.LogIndex {
+		return reason.New(reason.ReceiptMismatch, "the receipt is for entry %d, but the status is for entry %d",
+			pub.LogIndex, s.LogIndex)
+	}
+	if s.position == nil {
+		return nil
+	}
+	return s.position.Covers(ledger.EntryPosition{Index: pub.LogIndex, BlockTime: pub.Effects.Time,
+		Log: pub.Log, Cosigned: uint64(pub.CheckedAt.Unix())})
 }
 
 // lastEpoch decodes the proved entry and checks that it is an epoch and the last entry of the checkpoint's tree.
-func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*ledger.Epoch, error) {
+func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*Epoch, error) {
 	if proof.Index != v.Size-1 {
 		return nil, reason.New(reason.EpochNotLast, "index %d in a tree of %d", proof.Index, v.Size)
 	}
@@ -202,24 +212,24 @@ func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*ledger.Epoch, 
 	if err != nil || entry.Epoch == nil {
 		return nil, reason.New(reason.NotAnEpoch, "entry %d", proof.Index)
 	}
-	if entry.Epoch.First > proof.Index { // equal if no transaction in the block has a log entry
-		return nil, reason.New(reason.EpochMismatch, "the epoch's block begins after it, at index %d", entry.Epoch.First)
+	e := entry.Epoch
+	if e.First > proof.Index { // equal if no transaction in the block has a log entry
+		return nil, reason.New(reason.EpochMismatch, "the epoch's block begins after it, at index %d", e.First)
 	}
-	return entry.Epoch, checkEpochLog(v.Log(), proof.Index, entry.Epoch)
-}
-
-// checkEpochLog checks that the epoch's block belongs to the checkpoint's log or an earlier one. An earlier log is
-// valid because a new log starts by cosigning the existing tree under its own number, and it may be sealed before it
-// has a block.
-func checkEpochLog(log, index uint64, e *ledger.Epoch) error {
 	h, err := ledger.ParseHeader(e.Header.Header)
 	if err != nil {
-		return reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", index, err)
+		return nil, reason.New(reason.NotAnEpoch, "entry %d: invalid block header: %v", proof.Index, err)
 	}
-	if h.Log > log {
-		return reason.New(reason.EpochOfLaterLog, "the epoch's block is in log %d, but the checkpoint is for log %d", h.Log, log)
+	// An earlier log is valid, because a new log starts by cosigning the existing tree under its own number, and it may
+	// be sealed before it has a block.
+	if h.Log > v.Log() {
+		return nil, reason.New(reason.EpochOfLaterLog,
+			"the epoch's block is in log %d, but the checkpoint is for log %d", h.Log, v.Log())
 	}
-	return nil
+	return &Epoch{Origin: v.Origin, LogIndex: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time),
+		StatusRoot: e.StatusRoot, MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended,
+		QuorumRevocations: e.QuorumRevocations,
+		position:          ledger.EpochPosition{Log: v.Log(), BlockTime: h.Time, Continuations: e.Continuations}}, nil
 }
 
 // chunkStatus verifies the chunk against the status root and returns the status of the entry at the given log index.
@@ -363,10 +373,7 @@ func Verdict(pub *Published, status *VerifiedStatus, der []byte, now time.Time, 
 	if status == nil {
 		return reason.New(reason.StatusNotChecked, "")
 	}
-	if status.LogIndex != pub.LogIndex {
-		return reason.New(reason.ReceiptMismatch, "the receipt is for entry %d, but the status is for entry %d", pub.LogIndex, status.LogIndex)
-	}
-	if err := cmp.Or(status.checkNotLost(pub.Log, uint64(pub.CheckedAt.Unix())), status.CheckBulkRevocations(&pub.Effects)); err != nil {
+	if err := cmp.Or(status.Describes(pub), status.CheckBulkRevocations(&pub.Effects)); err != nil {
 		return err
 	}
 	switch status.Status {

@@ -96,7 +96,7 @@ func (c *checker) lastChange(e *entry) (*entry, error) {
 	if e.proof.StatusProof == "" {
 		return nil, unproved("entry %d has no status proof", e.index)
 	}
-	s, err := verify.StatusOf(c.trust, []byte(e.proof.StatusProof), []byte(e.proof.Receipt))
+	s, err := verify.StatusOf(c.trust, []byte(e.proof.StatusProof), []byte(e.proof.Receipt), e.proof.Certificate)
 	if err != nil {
 		return nil, err
 	}

@@ -286,26 +286,28 @@ func TestOnlyMemberRefusesItsLostReceipts(t *testing.T) {
 	cfg := nodetest.Config(c, vfs.Default, clock)
 	cfg.Dir = at.Data
 	testkit.Check(t, node.Init(cfg))
-	// publish runs the node for one publication. It returns the receipt, and the status at the same index.
-	publish := func(device int) (receipt, status []byte) {
+	// publish runs the node for one publication. It returns the receipt, the certificate and its status proof.
+	publish := func(device int) (receipt, der, status []byte) {
 		clock.Advance(time.Minute)
 		n := testkit.Must(node.Open(t.Context(), cfg))
 		defer func() { testkit.Check(t, n.Close()) }()
-		tx, _ := publication(c, clock.Now(), device, 1)
+		tx, ders := publication(c, clock.Now(), device, 1)
 		index := testkit.Must(n.Submit(t.Context(), tx)).Verdicts[0].LogIndex
-		return testkit.Must(n.Receipt(t.Context(), index)), testkit.Must(n.Status(t.Context(), index)).Proof
+		return testkit.Must(n.Receipt(t.Context(), index)), ders[0], testkit.Must(n.Status(t.Context(), index)).Proof
 	}
 	publish(1)
 	backup := backupOf(t, c, at.Data, nil)
-	lost, _ := publish(2)
+	lost, lostDER, lostStatus := publish(2)
 	testkit.Check(t, os.RemoveAll(at.Data))
 	testkit.Check(t, apply(t, at, approve(t, c, at, []string{"ca-a"}, backup), backup))
-	receipt, status := publish(3)
-	testkit.Must(verify.StatusOf(trust, status, receipt))
-	_, err := verify.StatusOf(trust, status, lost)
+	receipt, der, status := publish(3)
+	testkit.Must(verify.StatusOf(trust, status, receipt, der))
+	_, err := verify.StatusOf(trust, status, lost, lostDER)
 	wantCode(t, err, reason.ReceiptMismatch)
+	_, err = verify.StatusOf(trust, lostStatus, receipt, der)
+	wantCode(t, err, reason.IndexNotCovered)
 
-	_, status = publish(4) // A restart is not a loss.
+	_, _, status = publish(4) // A restart is not a loss.
 	_, extra, err := ledger.ParseStatusProof(status)
 	testkit.Check(t, err)
 	if got := testkit.Must(ledger.ParseEntry(extra.Epoch)).Epoch.Continuations; len(got) != 1 {

@@ -343,7 +343,7 @@ func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry)
 	if a == nil || n > 0 && (a.ID() != d.Key || proof.Index <= d.Certificates[n-1].LogIndex) {
 		return untrusted("entry %d does not publish this foreign device, or is out of order", proof.Index)
 	}
-	s, err := verify.StatusOf(trust, []byte(reported.StatusProof), []byte(reported.Receipt))
+	s, err := verify.StatusOf(trust, []byte(reported.StatusProof), []byte(reported.Receipt), nil)
 	if err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry)
 
 // status verifies the status proof of an entry, and keeps the time of the oldest proof.
 func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (ledger.Status, error) {
-	s, err := verify.StatusOf(trust, []byte(reported.StatusProof), []byte(reported.Receipt))
+	s, err := verify.StatusOf(trust, []byte(reported.StatusProof), []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return 0, err
 	}

@@ -36,7 +36,7 @@ type Followed struct {
 	Events []wire.Event // in log order; empty if there is nothing new
 	Size   uint64       // tree size of the checkpoint, which may extend beyond Events
 	Log    uint64       // number of the checkpoint's log
-	AsOf   time.Time    // freshness of the checkpoint: the (f+1)-th latest cosignature time
+	AsOf   time.Time    // the checkpoint's time; see [tlog.Verified]
 	Note   []byte       // the checkpoint, with its cosignatures
 	// LastBlock is the tree that ends with the last block that ends among Events. Its Size is 0 if none does.
 	LastBlock tlog.Checkpoint

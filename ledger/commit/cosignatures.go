@@ -62,6 +62,24 @@ func (v cosignatures) tally(size uint64, b *committee) (n int) {
 	return n
 }
 
+// backdated reports whether the quorum of b at a size needs a cosignature that is much older than the others, while a
+// member that could replace it has not cosigned. The checkpoint would then have that old time. There must be a quorum.
+//
+// It compares the checkpoint's time with the (f+1)-th latest, which dishonest members cannot move into the future. It
+// uses neither the block's time nor the local clock, because either may be wrong.
+func (v cosignatures) backdated(size uint64, b *committee) bool {
+	var times []uint64
+	for _, x := range b.members {
+		if c, ok := v.on[size][x.voter]; ok {
+			times = append(times, c.time)
+		}
+	}
+	slices.Sort(times)
+	slices.Reverse(times)
+	f := len(b.members) - b.quorum
+	return len(times) < len(b.members) && times[f]-times[b.quorum-1] > uint64(ledger.MaxTimeAhead/1000)
+}
+
 // cosigners returns the cosignatures on this node's root at a size, in the order of the given members.
 func (v cosignatures) cosigners(size uint64, of []member) (out []tlog.Signature) {
 	for _, m := range of {

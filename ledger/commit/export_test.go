@@ -8,3 +8,9 @@ func (m *Machine) Verified() int { return len(m.verified) }
 
 // Executed returns the blocks that are executed but not final.
 func (m *Machine) Executed() []*Pending { return m.pending }
+
+// BackdatedDelay is how long a backdated quorum is held back.
+const BackdatedDelay = backdatedDelay
+
+// NeverHoldBack makes a backdated quorum final at once.
+func (m *Machine) NeverHoldBack() { m.backdatedDelay = 0 }

@@ -17,6 +17,8 @@ type Pending struct {
 	*state.Executed
 	Block *ledger.Block
 	Index uint64 // position in the orderer's sequence
+
+	heldSince ledger.Millis // when its quorum was first held back as backdated; 0 if it never was
 }
 
 // Config configures a Machine.
@@ -72,6 +74,7 @@ type Machine struct {
 	signedAt           ledger.Millis
 	handovers          []handoverSignature // oldest first
 	handoversSentAt    ledger.Millis
+	backdatedDelay     ledger.Millis
 	stale              bool // set by LetStale
 	startedOutdated    bool // the protocol version was already too new in New, so the machine signs nothing
 
@@ -97,6 +100,7 @@ func New(cfg Config) (*Machine, error) {
 	log := max(cfg.Final.Channel().Log, cfg.FinalLog)
 	m := &Machine{cfg: cfg, origin: members.Origin(log), log: log, committees: map[*ledger.MemberSet]*committee{}, final: cfg.Final, memory: cfg.Memory, cosignatures: newCosignatures(), cosignedAt: map[string]uint64{}, recovery: newRecovery()}
 	maps.Copy(m.cosignedAt, cfg.Seen.cosignedAt)
+	m.backdatedDelay = backdatedDelay
 	m.startedOutdated = cfg.Final.CheckProtocolVersion() != nil
 	cp := m.checkpoint(cfg.Final)
 	var cosigners []tlog.Signature
@@ -250,7 +254,7 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 	}
 	out = append(out, m.sign(now)...)
 	out = append(out, m.resendHandovers(now)...)
-	return append(out, m.finalise()...), nil
+	return append(out, m.finalise(now)...), nil
 }
 
 // deliver queues a block from the orderer for execution.
@@ -335,9 +339,8 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if !fresh && (s.Size() < mem.Size || m.stale || !m.renewalDue(now)) {
 		return // already signed a larger tree, or no renewal is due
 	}
-	// A renewal asserts that this state is still the newest. Any reachable quorum includes an honest member that would
-	// know of a newer final state. With fewer members reachable, this member and f dishonest ones could attest that a
-	// certificate is good after it has been revoked.
+	// A renewal asserts that this state is still the newest, which a member cannot know without a quorum. A verifier
+	// that trusts an earlier member set would also count the renewal together with those of former members.
 	if !fresh && m.Apart() {
 		return
 	}
@@ -509,7 +512,7 @@ func (m *Machine) states() []*state.State {
 
 // finalise emits a Finalise for the highest block that a quorum of its electors has cosigned. That quorum also makes
 // all lower blocks final, including handovers.
-func (m *Machine) finalise() []Output {
+func (m *Machine) finalise(now ledger.Millis) []Output {
 	if m.persisting {
 		return nil
 	}
@@ -519,11 +522,25 @@ func (m *Machine) finalise() []Output {
 		if m.cosignatures.tally(size, e.now) < e.now.quorum || m.joining() && !m.publishable(size, e) {
 			continue
 		}
+		if m.cosignatures.backdated(size, e.now) && m.holdBack(p, now) {
+			continue
+		}
 		f := Finalise{Blocks: m.pending[: i+1 : i+1], Checkpoint: m.checkpoint(p.State), Cosigners: m.cosignatures.cosigners(size, e.all())}
 		m.persisting, m.persists = true, finality{m.log, f.Cosigners}
 		return []Output{f}
 	}
 	return nil
+}
+
+// backdatedDelay is how long a block waits for more cosignatures, if its quorum needs a backdated one. The honest members
+// can then form the quorum by themselves. The block still becomes final while one of them is down.
+const backdatedDelay ledger.Millis = 500
+
+// holdBack reports whether a block must still wait for better cosignatures. The wait starts with the first call,
+// and not when the cosignature arrives, because a dishonest leader can send that before its block.
+func (m *Machine) holdBack(p *Pending, now ledger.Millis) bool {
+	p.heldSince = cmp.Or(p.heldSince, now)
+	return p.heldSince <= now && now < p.heldSince+m.backdatedDelay // a clock that is set back ends the wait
 }
 
 // onPersisted advances the final state to the given height.

@@ -200,6 +200,45 @@ func TestRenewalNeedsQuorum(t *testing.T) {
 	}
 }
 
+// TestBackdatedCosignatureIsHeldBack checks that a block waits for the honest members, but not for long, if its quorum
+// needs a backdated cosignature. That cosignature arrives well before the block, as a dishonest leader's could.
+func TestBackdatedCosignatureIsHeldBack(t *testing.T) {
+	const day = 86_400_000
+	w := newWorld(t, 4)
+	w.grow(1)
+	cp, now := w.checkpoint(1), w.now()+5000
+	for _, c := range []struct {
+		name    string
+		fourth  ledger.Millis // the time in the fourth member's cosignature
+		third   bool          // the third honest member cosigns too
+		passed  ledger.Millis
+		final   bool
+		cosigns int
+	}{
+		{name: "a true time", fourth: now, final: true, cosigns: 3},
+		{name: "a slow clock", fourth: now - ledger.MaxTimeAhead, final: true, cosigns: 3},
+		{name: "a time in the future", fourth: now + day, final: true, cosigns: 3},
+		{name: "backdated", fourth: now - day, passed: commit.BackdatedDelay - 1},
+		{name: "backdated, and replaced", fourth: now - day, third: true, final: true, cosigns: 4},
+		{name: "backdated, and needed", fourth: now - day, passed: commit.BackdatedDelay, final: true, cosigns: 3},
+	} {
+		d := w.start(0, nil)
+		d.step(w.cosign(3, cp, c.fourth))
+		d.now = now
+		d.deliver(1, 1)
+		d.step(w.cosign(1, cp, now))
+		if c.third {
+			d.step(w.cosign(2, cp, now))
+		}
+		d.now += c.passed
+		d.step(commit.Tick{Heard: 4})
+		got := take[commit.Finalise](d)
+		if (len(got) == 1) != c.final || c.final && len(got[0].Cosigners) != c.cosigns {
+			t.Errorf("%s: got %+v", c.name, got)
+		}
+	}
+}
+
 // TestLetStale checks that LetStale suspends renewals, but not the signing of new blocks.
 func TestLetStale(t *testing.T) {
 	w := newWorld(t, 1)

@@ -96,6 +96,7 @@ type recoverySim struct {
 	openings       []*ledger.OpeningMessage    // all that any member has proposed
 	oracle         *recoveryOracle
 	healed         bool
+	holdsBack      bool          // see scenario
 	calm           bool          // dishonest members send nothing more
 	stuck          ledger.Millis // the machine's StuckAfter; 0 means the default
 	forgets        bool          // a crash loses the promises
@@ -272,6 +273,9 @@ func (c *recoveryMember) begin(st *state.State, seen commit.Traces, memory *comm
 		c.m = nil
 		c.t.oracle.fail("%s cannot start: %v", name(c.id), err)
 		return
+	}
+	if !c.t.holdsBack {
+		c.m.NeverHoldBack()
 	}
 	c.next, c.fetches, c.want = 0, nil, commit.Want{None: true}
 }

@@ -20,7 +20,7 @@ import (
 func TestRecover(t *testing.T) {
 	must := append(slices.Clone(recoveryEvents), changeEvents...)
 	runSchedules(t, counts{short: 60, long: 600}, must, 400, func(seed uint64, s stats, report func(string, ...any)) error {
-		return runRecovery(seed, scenario{changesMembers: seed%2 == 1}, s, report)
+		return runRecovery(seed, scenario{changesMembers: seed%2 == 1, holdsBack: true}, s, report)
 	})
 }
 
@@ -29,7 +29,7 @@ func TestRecover(t *testing.T) {
 func TestRecoverFew(t *testing.T) {
 	must := []string{"crashes", "votes", "seals", "logs opened", "blocks requested", "catches up", "recoveries", "a member added", "a member removed", "a member replaced", "handovers final", "handovers final in a later log"}
 	runSchedules(t, counts{short: 30, long: 600}, must, 200, func(seed uint64, s stats, report func(string, ...any)) error {
-		return runRecovery(seed, scenario{changesMembers: true, few: true}, s, report)
+		return runRecovery(seed, scenario{changesMembers: true, few: true, holdsBack: true}, s, report)
 	})
 }
 
@@ -113,6 +113,7 @@ type scenario struct {
 	changesMembers bool // the member set changes
 	forgets        bool // a crash loses the promises
 	few            bool // the consortium starts with three members
+	holdsBack      bool // backdated quorums wait, which would lead the tests with fixed seeds to other events
 
 	// fewerFaults keeps the seeds of TestRecoverRegressions reproducible. No leader signs one header twice, and at
 	// least four members stay.
@@ -143,7 +144,7 @@ func runRecovery(seed uint64, k scenario, s stats, report func(string, ...any)) 
 	}
 	n = g.n
 	t := newRecoverySim(g, rng, s)
-	t.forgets, t.fewerFaults = k.forgets, k.fewerFaults
+	t.forgets, t.fewerFaults, t.holdsBack = k.forgets, k.fewerFaults, k.holdsBack
 	if !k.changesMembers {
 		t.among = fmt.Sprintf(" among %d", n)
 	}

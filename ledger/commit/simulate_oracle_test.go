@@ -26,6 +26,7 @@ type oracle struct {
 	shown []shownCheckpoint        // by member: the last checkpoint that it published since it started
 	given map[uint64]issuedReceipt // receipts by log index
 	trust []tlog.NoteVerifier      // by height: a caching verifier
+	freshness
 }
 
 // shownCheckpoint is the size of a published checkpoint, and the time of each cosignature.
@@ -36,7 +37,8 @@ type shownCheckpoint struct {
 
 func newOracle(w *sim) *oracle {
 	o := &oracle{w: w, made: maps.Clone(w.h.made), on: map[tlog.Checkpoint]map[uint32]bool{}, last: make([]*commit.Signed, w.h.n), known: map[string]bool{}, roots: map[uint64]ledger.Hash{},
-		final: make([]uint64, w.h.n), least: make([]uint64, w.h.n), notes: map[uint64]bool{}, shown: make([]shownCheckpoint, w.h.n), given: map[uint64]issuedReceipt{}}
+		final: make([]uint64, w.h.n), least: make([]uint64, w.h.n), notes: map[uint64]bool{}, shown: make([]shownCheckpoint, w.h.n), given: map[uint64]issuedReceipt{},
+		freshness: newFreshness()}
 	for _, t := range w.h.trust {
 		o.trust = append(o.trust, tlog.CachingVerifier(t))
 	}
@@ -98,6 +100,7 @@ func (o *oracle) signed(m *simMember, s commit.Signed) {
 		o.fail("%s was wiped, and signed size %d although its peers have finalised size %d", name(m.id), s.Size, o.least[m.id])
 	}
 	o.last[m.id] = &s
+	o.dated(m, s)
 }
 
 func (o *oracle) finalised(m *simMember, f commit.Finalise) {
@@ -114,6 +117,7 @@ func (o *oracle) finalised(m *simMember, f commit.Finalise) {
 			o.fail("%s finalises height %d, which %d of its %d electors have signed", name(m.id), h, countSigners(p, o.on[o.w.h.cps[h]]), p.N())
 		}
 	}
+	o.becameFinal(last)
 	o.w.stats["finalised"]++
 }
 
@@ -153,6 +157,7 @@ func (o *oracle) asked(m *simMember, out commit.Output) {
 	}
 	switch x := out.(type) {
 	case commit.Sign:
+		o.readsClock(m, x.Statement)
 		if h := x.Statement.Height; h > uint64(o.w.to) || o.w.h.channel[h].Time > m.clock()+ledger.MaxTimeAhead {
 			o.fail("%s wants to sign height %d too early", name(m.id), x.Statement.Height)
 		}
@@ -180,7 +185,7 @@ func (o *oracle) checkMonotonic(m *simMember, cp tlog.Checkpoint, cosigners []tl
 	o.shown[m.id] = now
 }
 
-// checkFresh checks that at least one honest member has attested to each published checkpoint after the given time.
+// checkFresh checks that a quorum has renewed each published checkpoint after the given time.
 func (o *oracle) checkFresh(after ledger.Millis) {
 	for _, m := range o.w.members {
 		if !m.honest() || m.due() < o.w.to || o.err != nil {
@@ -198,7 +203,7 @@ func (o *oracle) checkFresh(after ledger.Millis) {
 			}
 		}
 		slices.Sort(times)
-		if len(times) < p.Quorum || times[len(times)-1-p.F()] < uint64(after/1000) {
+		if len(times) < p.Quorum || times[len(times)-p.Quorum] < uint64(after/1000) {
 			o.fail("%s serves a checkpoint from before %d: %v", name(m.id), after/1000, times)
 		}
 	}
@@ -301,6 +306,7 @@ func (o *oracle) end() {
 		}
 	}
 	o.checkReceipts()
+	o.checkOldTreesStayOld()
 	honest := slices.DeleteFunc(slices.Clone(w.members), func(m *simMember) bool { return !m.honest() })
 	m := honest[w.rng.IntN(len(honest))]
 	if o.err == nil {
@@ -325,4 +331,5 @@ var simulationEvents = []string{
 	"handovers", "blocks without effect", "conflicts", "signatures", "finalised", "dropped",
 	"doubled", "partitions", "clocks set", "lies", "echoes",
 	"rollbacks", "catches up", "catches up below its executed blocks", "wiped", "rejoins", "rolled back, and continued", "rolled back, and diverged", "final before healing", "final in the end",
+	"old trees cosigned late", "renewals beside a backdating member",
 }

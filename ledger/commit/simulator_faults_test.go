@@ -108,6 +108,7 @@ func runSchedule(seed uint64, b bug, s stats, report func(string, ...any)) error
 	if w.oracle.err == nil && rng.IntN(8) == 0 {
 		w.now += 3_600_000 + 31_000
 		w.tick()
+		w.backdate()
 		w.oracle.checkFresh(w.now - 1000)
 	}
 	if w.oracle.err == nil {
@@ -325,6 +326,17 @@ func (w *sim) lie(f faults) {
 			}
 		}
 	}
+}
+
+// backdate has each dishonest member send the others a cosignature on the newest tree that is an hour old.
+func (w *sim) backdate() {
+	for _, m := range w.members {
+		if m.byzantine {
+			w.stats["renewals beside a backdating member"]++
+			m.send(w.cosign(m.id, w.h.cps[w.to], uint64(w.now/1000)-3600))
+		}
+	}
+	w.settle()
 }
 
 // falseVotes returns a dishonest member's votes for a real block, and for its own block at the same height.

@@ -439,6 +439,10 @@ func (w *sim) heal() {
 		}
 	}
 	w.settle()
+	for range w.to - w.from { // each block may be held back once
+		w.now += commit.BackdatedDelay
+		w.tick()
+	}
 	if w.lossless && w.oracle.err == nil && slices.ContainsFunc(w.members, func(m *simMember) bool { return !m.finished() }) {
 		w.oracle.fail("blocks are not final without a renewal, although no message was lost")
 	}

@@ -142,6 +142,10 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 		tlog.VerifyInclusion(extra.Path, extra.Number, ledger.Chunks(proof.Index), tlog.LeafHash(extra.Chunk), entry.Epoch.StatusRoot) != nil {
 		return invalid
 	}
+	header, err := entry.Epoch.Header.Decode()
+	if err != nil {
+		return invalid
+	}
 	// The last continuation and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and the
 	// tree after a loss can be smaller than the one before it.
 	var chunk ledger.MainChunk
@@ -149,13 +153,12 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 		return reason.New(reason.MainProofOld, "no imported device needs this chunk")
 	}
 	asOf := min(ledger.Millis(min(v.Time, uint64(x.now))*1000), x.now)
-	continuations := entry.Epoch.Continuations
-	if cmp.Or(cmp.Compare(v.Log(), chunk.Log), cmp.Compare(continuations.Last().Time, chunk.Continuations.Last().Time),
-		cmp.Compare(v.Size, chunk.Size), cmp.Compare(asOf, chunk.AsOf)) <= 0 {
+	at := ledger.EpochPosition{Log: v.Log(), BlockTime: header.Time, Continuations: entry.Epoch.Continuations}
+	if cmp.Or(at.Compare(chunk.Position()), cmp.Compare(v.Size, chunk.Size), cmp.Compare(asOf, chunk.AsOf)) <= 0 {
 		return reason.New(reason.MainProofOld, "")
 	}
-	chunk.Update(extra.Number, ledger.Chunk(extra.Chunk), continuations)
-	chunk.Log, chunk.Size, chunk.AsOf = v.Log(), v.Size, max(asOf, chunk.AsOf)
+	chunk.Update(extra.Number, ledger.Chunk(extra.Chunk), at.Continuations)
+	chunk.Log, chunk.BlockTime, chunk.Size, chunk.AsOf = at.Log, at.BlockTime, v.Size, max(asOf, chunk.AsOf)
 	x.put(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk)
 	x.writes = append(x.writes, func() { x.st.channel.MainSet = &entry.Epoch.MemberSet })
 	return nil
@@ -185,7 +188,7 @@ func (x *crossing) publication(a *ledger.Import, c *ledger.ImportedCertificate) 
 	if v == nil {
 		return nil
 	}
-	c.LogIndex, c.Log, c.Cosigned = proof.Index, v.Log(), v.Time
+	c.LogIndex, c.Log, c.Cosigned, c.Published = proof.Index, v.Log(), v.Time, entry.Op.Effects.Time
 	return entry.Op.Effects.Device
 }
 

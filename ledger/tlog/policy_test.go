@@ -192,10 +192,10 @@ func TestPolicyVerify(t *testing.T) {
 		times   []uint64
 		time    uint64
 	}{
-		"quorum":                        {c, []tlog.Signature{log, co(0, 10), co(1, 30), co(2, 20)}, 0, []string{"m1", "m2", "m0"}, []uint64{30, 20, 10}, 20},
-		"all":                           {c, []tlog.Signature{log, co(0, 10), co(1, 30), co(2, 20), co(3, 40)}, 0, []string{"m3", "m1", "m2", "m0"}, []uint64{40, 30, 20, 10}, 30},
+		"quorum":                        {c, []tlog.Signature{log, co(0, 10), co(1, 30), co(2, 20)}, 0, []string{"m1", "m2", "m0"}, []uint64{30, 20, 10}, 10},
+		"all":                           {c, []tlog.Signature{log, co(0, 10), co(1, 30), co(2, 20), co(3, 40)}, 0, []string{"m3", "m1", "m2", "m0"}, []uint64{40, 30, 20, 10}, 20},
 		"equal times":                   {c, []tlog.Signature{co(3, 9), co(0, 9), co(1, 9), log}, 0, []string{"m0", "m1", "m3"}, []uint64{9, 9, 9}, 9},
-		"one far ahead":                 {c, []tlog.Signature{log, co(0, 1<<62), co(1, 30), co(2, 20)}, 0, []string{"m0", "m1", "m2"}, []uint64{1 << 62, 30, 20}, 30},
+		"one far ahead":                 {c, []tlog.Signature{log, co(0, 1<<62), co(1, 30), co(2, 20)}, 0, []string{"m0", "m1", "m2"}, []uint64{1 << 62, 30, 20}, 20},
 		"strangers":                     {c, []tlog.Signature{unknown, nonsense, namesake, log, co(0, 1), co(1, 1), co(2, 1), nonsense}, 0, []string{"m0", "m1", "m2"}, []uint64{1, 1, 1}, 1},
 		"two logs":                      {c, []tlog.Signature{logSignature(c, 0), log, co(0, 1), co(1, 1), co(2, 1)}, 0, []string{"m0", "m1", "m2"}, []uint64{1, 1, 1}, 1},
 		"q-1":                           {c, []tlog.Signature{log, co(0, 10), co(1, 30)}, reason.QuorumNotReached, nil, nil, 0},

@@ -42,7 +42,7 @@ func TestProof(t *testing.T) {
 			t.Errorf("leaf %d of %d: parsed as %+v", tt.index, tt.size, got)
 		}
 		v, err := got.Verify(policy, leaf(tt.index))
-		if err != nil || v.Size != tt.size || v.Time != 1001 {
+		if err != nil || v.Size != tt.size || v.Time != 1000 {
 			t.Errorf("leaf %d of %d: %+v, %v", tt.index, tt.size, v, err)
 		}
 		_, err = got.Verify(policy, leaf(tt.index+1))

@@ -17,8 +17,9 @@ type Verified struct {
 	Members []string
 	Times   []uint64
 
-	// Time is the (f+1)-th latest of Times, where f is [Policy.F]. At least one honest member therefore attested that
-	// this tree was the latest at Time or later.
+	// Time is the q-th latest of Times, where q is the quorum. No larger tree was final before Time: two quorums share
+	// an honest member, and that member never cosigns a smaller tree after a larger one. Fewer members would not do,
+	// because an honest member that is behind also cosigns an old tree with the current time.
 	Time uint64
 }
 
@@ -65,7 +66,7 @@ func (p *Policy) Verify(note []byte) (*Verified, error) {
 		v.Members = append(v.Members, vote.member)
 		v.Times = append(v.Times, vote.time)
 	}
-	v.Time = v.Times[p.F()] // in range, because the quorum is greater than f
+	v.Time = v.Times[p.Quorum-1]
 	return v, nil
 }
 

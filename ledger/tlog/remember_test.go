@@ -21,7 +21,7 @@ func TestRemember(t *testing.T) {
 	trust := tlog.CachingVerifier(p)
 	for range 2 {
 		got, err := trust.Verify(note)
-		if err != nil || got.Time != 101 || got.Size != 7 {
+		if err != nil || got.Time != 100 || got.Size != 7 {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		for i := range note {

@@ -76,15 +76,3 @@ func VerifyCosignature(c Checkpoint, v VKey, s Signature) (time uint64, ok bool)
 func cosigned(c Checkpoint, time uint64) []byte {
 	return []byte("cosignature/v1\ntime " + strconv.FormatUint(time, 10) + "\n" + c.Body())
 }
-
-// EarliestTime returns the earliest Unix time in a note's cosignatures, without verifying them. If the note has been
-// verified, added signatures can make the result earlier, but never later.
-func EarliestTime(signatures []Signature) uint64 {
-	earliest := uint64(math.MaxUint64)
-	for _, s := range signatures {
-		if len(s.Bytes) >= timeSize+ed25519.SignatureSize {
-			earliest = min(earliest, binary.BigEndian.Uint64(s.Bytes))
-		}
-	}
-	return earliest
-}

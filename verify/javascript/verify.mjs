@@ -215,7 +215,7 @@ function parsePolicy(raw, now) {
     need(logs.length >= 1 && logs.length <= 32 && witnesses.length <= 16 && logs.every((l) => l.name === logs[0].name), "number");
     need(distinct([...logs, ...witnesses].map((k) => text(k.key))) && distinct(witnesses.map((k) => k.name)), "twice");
     need(witnesses.every((k) => k.type === witnesses[0].type), "two kinds");
-    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length + (terms.suspended ?? 0) };
+    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k };
   });
   need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
   need(terms.expires === undefined || now < terms.expires, "policy-expired");
@@ -252,8 +252,8 @@ function cosignedMLDSA(k, note, sig) {
   const message = Buffer.concat([bytes("subtree/v1\n\0"), counted(k.name), sig.subarray(0, 8), counted(note.origin), range, note.root]);
   return ml_dsa44.verify(sig.subarray(8), message, k.key);
 }
-// trust verifies a checkpoint's signatures. It returns a time at or after which at least one honest member attested to
-// the checkpoint.
+// trust verifies a checkpoint's signatures. It returns the q-th latest cosignature time. No larger tree was final
+// before that time.
 function trust(policy, note) {
   need(numbered(note.origin).channel === numbered(policy.origin).channel, "wrong-origin");
   const by = (k) => note.signatures.filter((s) => s.name === k.name && s.id.equals(k.id));
@@ -282,7 +282,7 @@ function trust(policy, note) {
   }
   need(times.length >= policy.quorum, "quorum-not-reached");
   times.sort((a, b) => (a > b ? -1 : a < b ? 1 : 0));
-  return times[policy.n - policy.quorum];
+  return times[policy.quorum - 1];
 }
 
 function included(path, index, size, h, root) {
@@ -342,7 +342,7 @@ function status(policy, file, logIndex) {
   need(bits !== 0, "no-status");
   if (!x.has(6)) {
     need(bits === 1, "bad-cause");
-    return { bits, time: p.time, epoch, revocations: [] };
+    return { bits, time: p.time, log: p.log, epoch, revocations: [] };
   }
   const [at, entry, path] = x.get(6);
   need(included(path, at, p.size, leafHash(entry), p.root), "bad-cause");
@@ -350,7 +350,7 @@ function status(policy, file, logIndex) {
   if (kind === 5n) { // A contract's write revokes the write that it replaces.
     need((op.get(5) ?? 0n) === logIndex, "bad-cause");
     need(bits === 3, "cause-status-mismatch");
-    return { bits, time: p.time, epoch, revocations: [] };
+    return { bits, time: p.time, log: p.log, epoch, revocations: [] };
   }
   const body = decode(op.get(3), (v) => CHANGE(v) || VOTE(v) || CUT(v), "bad-cause", 40960), changes = body[0] < 69n;
   need(at !== logIndex, "bad-cause");
@@ -359,7 +359,7 @@ function status(policy, file, logIndex) {
   const given = [...runs.map((run) => run[2]), ...revocations.map(() => 3n)];
   need(given.length > 0, "bad-cause");
   need(given[0] === BigInt(bits), "cause-status-mismatch");
-  return { bits, time: p.time, epoch, revocations };
+  return { bits, time: p.time, log: p.log, epoch, revocations };
 }
 function treeRoot(hashes) {
   if (hashes.length < 2) return hashes[0] ?? sha256();
@@ -389,7 +389,7 @@ function snapshot(policy, file, logIndex) {
   need(logIndex < p.index, "index-not-covered");
   const bits = bitsOf(chunks[Number(logIndex / 1024n)], logIndex);
   need(bits !== 0, "no-status");
-  return { bits, time: p.time, epoch, revocations: [] };
+  return { bits, time: p.time, log: p.log, epoch, revocations: [] };
 }
 
 // targetOf returns the id that a bulk revocation of a scope must name to cover the publication with these effects.
@@ -415,8 +415,11 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     need(publication.get(2)?.equals(cert), "wrong-certificate");
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");
-    const { bits, time, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
+    const { bits, time, log, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
     need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || (p.log === later && p.time < at)) && p.index >= kept), "receipt-mismatch");
+    // The status may be that of a lost entry at the same index.
+    need(p.log < log + 4n, "index-not-covered");
+    need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(8) >= op.get(4).get(10), "index-not-covered");
     need(revocations.length === 0 || revocations.some((r) => targetOf(op.get(4), r[0])?.equals(r[1])), "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");

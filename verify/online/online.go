@@ -310,10 +310,14 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 		return nil, reason.New(reason.NoEvidence, "the OCSP response has no proofs")
 	}
 	trust := c.perNode[at].Following(ctx)
-	if _, err := verify.Receipt(trust, a.Receipt, der); err != nil {
+	pub, err := verify.Receipt(trust, a.Receipt, der)
+	if err != nil {
 		return nil, err
 	}
-	status, err := verify.StatusOf(trust, a.Status, a.Receipt)
+	status, err := verify.Status(trust, a.Status, pub.LogIndex)
+	if err == nil {
+		err = status.Describes(pub)
+	}
 	// A revocation is permanent, so its proof needs no age or signer check.
 	if out.revoked = err == nil && status.Status == ledger.Revoked; err != nil || out.revoked {
 		return out, err

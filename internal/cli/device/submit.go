@@ -318,6 +318,9 @@ func (s *submission) outcome(ctx context.Context, o client.Outcome, statuses map
 		return errors.Join(unwritten, fmt.Errorf("%s: %w", o.Name, lost))
 	}
 	st := statuses[o.Found.LogIndex]
+	if err := st.Describes(o.Found.Published); err != nil {
+		return errors.Join(unwritten, fmt.Errorf("%s: %w", o.Name, err))
+	}
 	if err := st.Fresh(time.Now(), rely.DefaultMaxAge); err != nil && st.Status != ledger.Revoked {
 		return errors.Join(unwritten, fmt.Errorf("%s: %w", o.Name, err))
 	}

@@ -103,7 +103,7 @@ ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) (
 TERM %= "suspended ([1-9][0-9]{0,19})((?: [a-z0-9-]{1,32})+)"
 @otherwise("bad-policy")
 def parse_policy(data, now, bad="bad-policy"):
-    """Returns the log keys, the cosigner keys, the quorum size and f. A key is (name, note key id, public key)."""
+    """Returns the log keys, the cosigner keys and the quorum size. A key is (name, note key id, public key)."""
     def vkey(text, kind):
         name, id, key = text.split("+", 2)
         key = unb64(key)
@@ -145,7 +145,7 @@ def parse_policy(data, now, bad="bad-policy"):
     n += len(terms.get(5, "").split())  # Suspended members are not witnesses.
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
     need(now < terms[3], "policy-expired")  # check
-    return logs, witnesses, q, n - q
+    return logs, witnesses, q
 @otherwise("bad-checkpoint")
 def parse_note(data, bad="bad-checkpoint"):
     """Returns the body, origin, size, root and signatures. A signature is (name, note key id + signature bytes)."""
@@ -186,7 +186,7 @@ def signed(keys, sig, data):
     raise Refused("bad-checkpoint")
 def proof(policy, file, rule, entry):
     """Verifies a tlog-proof. Returns its extra data and index, and the checkpoint's size, root, log number and time."""
-    (logs, witnesses, q, f), (extra, index, path, note), times = policy, parse_proof(file), []
+    (logs, witnesses, q), (extra, index, path, note), times = policy, parse_proof(file), []
     (body, origin, size, root, sigs), extra = note, decode(extra, rule, "bad-extra")
     of = lambda key: [sig[4:] for name, sig in sigs if (name, sig[:4]) == key[:2]]
     (channel, number), (ours, _) = numbered(origin), numbered(logs[0][0])
@@ -204,7 +204,7 @@ def proof(policy, file, rule, entry):
             signed([key[2]], sig[8:], b"cosignature/v1\ntime %d\n" % times[-1] + body)  # check
     need(len(times) >= q, "quorum-not-reached")  # check
     need(included(index, size, sha256(b"\0", entry(extra)), path, root), "not-included")  # check
-    return extra, index, size, root, number, sorted(times, reverse=True)[f]
+    return extra, index, size, root, number, sorted(times, reverse=True)[q - 1]
 def last_epoch(entry, index, size, number):
     need(index == size - 1, "epoch-not-last")  # check
     epoch = decode(entry, EPOCH, "not-an-epoch")[2]
@@ -212,7 +212,7 @@ def last_epoch(entry, index, size, number):
     need(decode(epoch[1][0], HEADER, "not-an-epoch")[3] <= number, "epoch-of-later-log")  # check
     return epoch
 def status(policy, file, log_index):
-    """Verifies a status proof. Returns the status, its time, the bulk revocations that may have caused it, and the epoch."""
+    """Verifies a status proof. Returns the status, its time, the bulk revocations that may have caused it, the epoch and its log."""
     x, index, size, root, number, when = proof(policy, file, STATUS, lambda x: x[2])
     epoch = last_epoch(x[2], index, size, number)
     need(log_index < index, "index-not-covered")  # check
@@ -236,7 +236,7 @@ def status(policy, file, log_index):
         given += [3 for _ in revocations]
         need(given, "bad-cause")  # check
         need(given[0] == bits, "cause-status-mismatch")  # check
-    return bits, when, revocations, epoch
+    return bits, when, revocations, epoch, number
 def tree(hashes):
     """Returns the Merkle root of a list of leaf hashes."""
     if len(hashes) < 2: return hashes[0] if hashes else sha256()
@@ -258,7 +258,7 @@ def snapshot(policy, file, log_index, bad="bad-snapshot-file"):
     need(log_index < index, "index-not-covered")  # check
     bits = chunks[log_index // 1024][log_index % 1024 // 4] >> 2 * (log_index % 4) & 3
     need(bits != 0, "no-status")  # check
-    return bits, when, [], epoch
+    return bits, when, [], epoch, number
 def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only):
     """Returns "good", "published" or the slug of the first failed check. Times are in seconds."""
     try:
@@ -270,8 +270,10 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         if published_only: return "published"
         need(status_file is not None, "status-not-checked")  # check
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
-        bits, when, revocations, epoch = kind(policy, status_file, log_index)
+        bits, when, revocations, epoch, status_log = kind(policy, status_file, log_index)
         need(not any((log, cosigned) < (later, at) and log_index >= kept for later, kept, at in epoch.get(10, [])), "receipt-mismatch")  # check
+        need(log < status_log + 4, "index-not-covered")  # check
+        need(decode(epoch[1][0], HEADER, "not-an-epoch")[8] >= published[4][10], "index-not-covered")  # check
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
         if 26 in published[4]: who[5] = published[4][26]  # check
         need(revocations == [] or any(r[1] == who.get(r[0]) for r in revocations), "bad-cause")  # check
