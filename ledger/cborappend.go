@@ -43,12 +43,18 @@ func appendLogIndex(b []byte, index uint64) []byte {
 func (r DeviceRecord) Encode() []byte { return appendLogIndex(nil, r.LogIndex) }
 
 // Encode returns the encoded record.
-func (r CertIDRecord) Encode() []byte { return appendLogIndex(nil, r.LogIndex) }
+func (c CertIDRecord) Encode() []byte {
+	if len(c.Digests) == 0 {
+		return appendLogIndex(nil, c.LogIndex)
+	}
+	b := append(make([]byte, 0, 16+len(c.Digests)), majorMap|2, 1)
+	return appendBytes(append(appendUint(b, c.LogIndex), 2), c.Digests)
+}
 
 // Encode returns the encoded record.
 func (p *PublicationRecord) Encode() []byte {
-	b := make([]byte, 0, 273+len(p.Issuer)+len(p.KeyBits))
-	b = appendUint(append(b, majorArray|12), p.LogIndex)
+	b := make([]byte, 0, 256)
+	b = appendUint(append(b, majorArray|10), p.LogIndex)
 	b = appendBytes(b, p.Key[:])
 	b = appendBytes(b, p.Owner[:])
 	b = appendBytes(b, p.Device[:])
@@ -57,8 +63,6 @@ func (p *PublicationRecord) Encode() []byte {
 	b = appendBytes(b, p.Endorser[:])
 	b = appendUint(b, uint64(p.Published))
 	b = appendUint(b, uint64(p.NotAfter))
-	b = appendBytes(b, p.Issuer)
-	b = appendBytes(b, p.KeyBits)
 	return appendBytes(b, p.Batch)
 }
 

@@ -105,17 +105,28 @@ func decodeLogIndex(data []byte, index *uint64) bool {
 
 func (r *DeviceRecord) decode(data []byte) bool { return decodeLogIndex(data, &r.LogIndex) }
 
-func (r *CertIDRecord) decode(data []byte) bool { return decodeLogIndex(data, &r.LogIndex) }
+func (c *CertIDRecord) decode(data []byte) bool {
+	if c.Digests = nil; decodeLogIndex(data, &c.LogIndex) {
+		return true
+	}
+	r := cborReader{rest: data}
+	r.expect(majorMap | 2)
+	r.expect(1)
+	c.LogIndex = r.uint()
+	r.expect(2)
+	c.Digests = r.bytes()
+	return r.done() && len(c.Digests) > 0
+}
 
 func (p *PublicationRecord) decode(data []byte) bool {
 	r := cborReader{rest: data}
-	r.expect(majorArray | 12)
+	r.expect(majorArray | 10)
 	p.LogIndex = r.uint()
 	for _, to := range [][]byte{p.Key[:], p.Owner[:], p.Device[:], p.TBS[:], p.DER[:], p.Endorser[:]} {
 		r.fixed(to)
 	}
 	p.Published, p.NotAfter = Millis(r.uint()), Millis(r.uint())
-	p.Issuer, p.KeyBits, p.Batch = r.bytes(), r.bytes(), r.bytes()
+	p.Batch = r.bytes()
 	return r.done()
 }
 

@@ -8,29 +8,42 @@ import (
 	"crypto/sha512"
 )
 
-// A CertIDRecord maps an OCSP CertID to a publication. The first certificate with a given serial number is stored once,
-// under [SerialKey]. A later certificate with the same serial number is stored under [CertIDKey], once for each hash
-// algorithm. Such collisions happen only by chance or in an attack.
+// A CertIDRecord maps an OCSP CertID to a publication, so that a responder finds a certificate with one read.
+//
+// A certificate has one CertID for each hash algorithm. Most serial numbers are random, so one record under [SerialKey]
+// serves all three. A certificate whose serial number is short or already in use has three records under [CertIDKey].
 type CertIDRecord struct {
 	LogIndex uint64 `cbor:"1,keyasint"` // log index of the publication
+	// Digests is set only under SerialKey. For each algorithm in order, it has the first 20 bytes of the hash in CertIDKey.
+	Digests []byte `cbor:"2,keyasint,omitempty"`
 }
 
-// SerialKey returns the key of the CertIDRecord for the first certificate with a serial number. The key is the SHA-256
-// of the serial number's content octets.
+const (
+	// certIDDigestSize must resist collisions and not only second preimages, because one party can choose both certificates.
+	certIDDigestSize = 20
+	// minRandomSerial is the length in bytes below which a serial number is probably a counter or a constant, which many
+	// issuers share.
+	minRandomSerial = 8
+)
+
+// SerialKey returns the key of the CertIDRecord for the first certificate with a long serial number. The key is the
+// SHA-256 of the serial number's content octets.
 func SerialKey(serial []byte) []byte {
 	h := sha256.Sum256(serial)
 	return h[:]
 }
 
-// CertIDKey returns the key of the CertIDRecord for a certificate whose serial number was already in use. The key is
-// alg || SHA-256(nameHash || keyHash || serial), where alg is a number from [CertIDAlgorithms] and serial is the
+// CertIDKey returns the key of the CertIDRecord for a certificate whose serial number is short or already in use. The
+// key is alg || SHA-256(nameHash || keyHash || serial), where alg is a number from [CertIDAlgorithms] and serial is the
 // content octets.
 func CertIDKey(alg uint8, nameHash, keyHash, serial []byte) []byte {
-	h := sha256.New()
-	h.Write(nameHash)
-	h.Write(keyHash)
-	h.Write(serial)
-	return h.Sum([]byte{alg})
+	h := hashCertID(nameHash, keyHash, serial)
+	return append([]byte{alg}, h[:]...)
+}
+
+func hashCertID(nameHash, keyHash, serial []byte) Hash {
+	var space [128]byte // avoids an allocation
+	return sha256.Sum256(append(append(append(space[:0], nameHash...), keyHash...), serial...))
 }
 
 // CertIDAlgorithms returns the hash functions that an OCSP CertID may use (RFC 6960 section 4.1.1), by their numbers in
@@ -39,45 +52,63 @@ func CertIDAlgorithms() map[uint8]crypto.Hash {
 	return map[uint8]crypto.Hash{1: crypto.SHA1, 2: crypto.SHA256, 3: crypto.SHA384}
 }
 
-// hashes reports whether sum is the hash of b under an algorithm from CertIDAlgorithms. It does not allocate, because
-// the OCSP responder calls it twice for each certificate.
-func hashes(alg uint8, b, sum []byte) bool {
-	switch alg {
-	case 1:
-		h := sha1.Sum(b)
-		return bytes.Equal(h[:], sum)
-	case 2:
-		h := sha256.Sum256(b)
-		return bytes.Equal(h[:], sum)
-	case 3:
-		h := sha512.Sum384(b)
-		return bytes.Equal(h[:], sum)
+// hashCertIDs returns the hashes of a certificate's CertIDs, in the order of CertIDAlgorithms.
+func hashCertIDs(name, keyBits, serial []byte) [3]Hash {
+	name1, key1 := sha1.Sum(name), sha1.Sum(keyBits)
+	name256, key256 := sha256.Sum256(name), sha256.Sum256(keyBits)
+	name384, key384 := sha512.Sum384(name), sha512.Sum384(keyBits)
+	return [3]Hash{
+		hashCertID(name1[:], key1[:], serial),
+		hashCertID(name256[:], key256[:], serial),
+		hashCertID(name384[:], key384[:], serial),
 	}
-	return false
 }
 
-// FindCertID returns the publication that matches an OCSP CertID, or nil if there is none. alg is a number from
-// [CertIDAlgorithms].
-func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (*PublicationRecord, error) {
-	p, err := publicationAt(get, SerialKey(serial))
-	if err != nil || p == nil {
-		return nil, err // a CertIDKey record exists only if the SerialKey record does
+// NewCertIDRecords returns the records of the kind RecordCertID that index the certificate at a log index. name is its
+// issuer's Name in DER, keyBits is the content of the issuer key's BIT STRING, and serial is the content octets.
+func NewCertIDRecords(get GetRecord, name, keyBits, serial []byte, index uint64) ([]Record, error) {
+	hashes, r := hashCertIDs(name, keyBits, serial), CertIDRecord{LogIndex: index}
+	if len(serial) >= minRandomSerial {
+		key := SerialKey(serial)
+		taken, err := get(RecordCertID, key)
+		if err != nil {
+			return nil, err
+		}
+		if taken == nil {
+			r.Digests = make([]byte, 0, len(hashes)*certIDDigestSize)
+			for _, h := range hashes {
+				r.Digests = append(r.Digests, h[:certIDDigestSize]...)
+			}
+			return []Record{{Key: key, Value: r.Encode()}}, nil
+		}
 	}
-	if hashes(alg, p.Issuer, nameHash) && hashes(alg, p.KeyBits, keyHash) {
-		return p, nil
+	var records []Record
+	for i, h := range hashes {
+		records = append(records, Record{Key: append([]byte{uint8(i + 1)}, h[:]...), Value: r.Encode()})
 	}
-	return publicationAt(get, CertIDKey(alg, nameHash, keyHash, serial))
+	return records, nil
 }
 
-// publicationAt returns the publication that the CertIDRecord under key refers to, or nil if there is no such record.
-func publicationAt(get GetRecord, key []byte) (*PublicationRecord, error) {
+// FindCertID returns the log index of the publication that matches an OCSP CertID, and false if there is none. alg is a
+// number from [CertIDAlgorithms]. It reads one record, or two if an earlier certificate has the same long serial number.
+func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (index uint64, found bool, err error) {
 	var r CertIDRecord
-	if found, err := get.Into(RecordCertID, key, &r); err != nil || !found {
-		return nil, err
+	if len(serial) >= minRandomSerial {
+		if found, err := get.Into(RecordCertID, SerialKey(serial), &r); err != nil || !found {
+			return 0, false, err // a CertIDKey record exists only if the SerialKey record does
+		}
+		if r.matches(alg, hashCertID(nameHash, keyHash, serial)) {
+			return r.LogIndex, true, nil
+		}
 	}
-	p, err := ReadPublication(get, r.LogIndex)
-	if err != nil {
-		return nil, err
+	if found, err := get.Into(RecordCertID, CertIDKey(alg, nameHash, keyHash, serial), &r); err != nil || !found {
+		return 0, false, err
 	}
-	return p, nil
+	return r.LogIndex, true, nil
+}
+
+// matches reports whether the record's digest for an algorithm is that of the CertID with the hash h.
+func (c *CertIDRecord) matches(alg uint8, h Hash) bool {
+	end := int(alg) * certIDDigestSize
+	return alg > 0 && end <= len(c.Digests) && bytes.Equal(c.Digests[end-certIDDigestSize:end], h[:certIDDigestSize])
 }

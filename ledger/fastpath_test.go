@@ -114,6 +114,7 @@ func TestFastDecodingMatchesCodec(t *testing.T) {
 		}{
 			{DeviceRecord{LogIndex: pub.LogIndex}.Encode(), &DeviceRecord{}, &plainDevice{}},
 			{CertIDRecord{LogIndex: pub.LogIndex}.Encode(), &CertIDRecord{}, &plainCertID{}},
+			{CertIDRecord{LogIndex: pub.LogIndex, Digests: pub.Batch}.Encode(), &CertIDRecord{}, &plainCertID{}},
 			{pub.Encode(), &PublicationRecord{}, &plainPublication{}},
 			{Encode(tx), &Tx{}, &plainTx{}},
 			{Encode(header), &Header{}, &plainHeader{}},

@@ -24,8 +24,6 @@ type PublicationRecord struct {
 	Endorser  Hash // key id of the endorsing line key or CA; zero if the owner's admins endorsed it
 	Published Millis
 	NotAfter  Millis // the end of the certificate's validity
-	Issuer    []byte // the issuer's Name, DER
-	KeyBits   []byte // content of the issuer key's BIT STRING, which an OCSP CertID hashes
 	Batch     []byte // the BatchID, or empty
 }
 

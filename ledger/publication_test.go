@@ -9,7 +9,7 @@ import (
 // in a key's record.
 func TestReadKeyRejectsOtherKeysCertificate(t *testing.T) {
 	key, other := Sum([]byte("one key")), Sum([]byte("another"))
-	pub := PublicationRecord{LogIndex: 7, Key: key, Issuer: []byte{}, KeyBits: []byte{}, Batch: []byte{}}
+	pub := PublicationRecord{LogIndex: 7, Key: key, Batch: []byte{}}
 	get := func(kind RecordKind, _ []byte) ([]byte, error) {
 		if kind == RecordPublication {
 			return pub.Encode(), nil

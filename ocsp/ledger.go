@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // LedgerSource is a Source that reads from a ledger.Reader. Freshness reads the head before any status is read, so a
@@ -16,13 +17,15 @@ import (
 type LedgerSource struct {
 	reader ledger.Reader
 
-	mu     sync.RWMutex // guards the fields below
-	height uint64       // the chunks were read at this height or later
-	chunks map[uint64]ledger.Chunk
+	mu     sync.RWMutex           // guards chunks
+	chunks map[uint64]cachedChunk // by number; about 400 kB for each million log entries
 }
 
-// maxChunks limits the cache of status chunks to 4 MiB, which covers 16 million log entries.
-const maxChunks = 1 << 14
+// cachedChunk is a status chunk with its leaf hash.
+type cachedChunk struct {
+	hash  ledger.Hash
+	chunk *ledger.Chunk
+}
 
 var (
 	_ Source        = (*LedgerSource)(nil)
@@ -31,7 +34,7 @@ var (
 
 // NewLedgerSource returns a Source that reads from reader.
 func NewLedgerSource(reader ledger.Reader) *LedgerSource {
-	return &LedgerSource{reader: reader, chunks: make(map[uint64]ledger.Chunk)}
+	return &LedgerSource{reader: reader, chunks: make(map[uint64]cachedChunk)}
 }
 
 // pendingReader is a ledger.Reader that reports pending revocations, which are accepted but not yet final.
@@ -118,11 +121,12 @@ func (s *LedgerSource) Status(ctx context.Context, id CertID) (CertStatus, error
 	if !ok || len(id.Serial) > maxSerial {
 		return CertStatus{}, nil
 	}
-	at, err := ledger.FindCertID(ledger.RecordsOf(ctx, s.reader), alg, id.IssuerNameHash, id.IssuerKeyHash, id.Serial)
-	if err != nil || at == nil {
+	get := ledger.RecordsOf(ctx, s.reader)
+	index, found, err := ledger.FindCertID(get, alg, id.IssuerNameHash, id.IssuerKeyHash, id.Serial)
+	if err != nil || !found {
 		return CertStatus{}, err
 	}
-	return s.StatusOf(ctx, at.LogIndex)
+	return s.StatusOf(ctx, index)
 }
 
 // StatusOf returns the status of the certificate at a log index.
@@ -171,37 +175,48 @@ func (s *LedgerSource) StatusOf(ctx context.Context, index uint64) (CertStatus, 
 	return CertStatus{}, fmt.Errorf("log entry %d is in the CertID index but not in its key's record", index)
 }
 
-// chunk returns a status chunk of the newest state. Chunks are cached until the height changes.
-func (s *LedgerSource) chunk(ctx context.Context, number uint64) (chunk ledger.Chunk, err error) {
-	head, err := s.reader.Head(ctx)
+// chunkHasher is a ledger.Reader that knows the leaf hashes of the current status chunks, as a node does.
+type chunkHasher interface {
+	ChunkHash(ctx context.Context, number uint64) (ledger.Hash, error)
+}
+
+// chunk returns a status chunk of the newest state, which the caller must not modify. If the reader is a chunkHasher,
+// a chunk is read again only after it has changed.
+func (s *LedgerSource) chunk(ctx context.Context, number uint64) (*ledger.Chunk, error) {
+	hasher, ok := s.reader.(chunkHasher)
+	if !ok {
+		return s.readChunk(ctx, number)
+	}
+	hash, err := hasher.ChunkHash(ctx, number)
 	if err != nil {
-		return chunk, err
+		return nil, fmt.Errorf("reading the hash of status chunk %d: %w", number, err)
 	}
 	s.mu.RLock()
-	chunk, kept := s.chunks[number]
-	kept = kept && s.height == head.Height
+	cached := s.chunks[number]
 	s.mu.RUnlock()
-	if kept {
-		return chunk, nil
+	if cached.chunk != nil && cached.hash == hash {
+		return cached.chunk, nil
 	}
-	raw, err := ledger.RecordsOf(ctx, s.reader)(ledger.RecordChunk, binary.BigEndian.AppendUint64(nil, number))
+	chunk, err := s.readChunk(ctx, number)
 	if err != nil {
-		return chunk, err
+		return nil, err
 	}
-	if len(raw) != len(chunk) {
-		return chunk, fmt.Errorf("status chunk %d has %d bytes", number, len(raw))
-	}
-	copy(chunk[:], raw)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.height < head.Height {
-		clear(s.chunks)
-		s.height = head.Height
-	}
-	if s.height == head.Height && len(s.chunks) < maxChunks {
-		s.chunks[number] = chunk
-	}
+	s.chunks[number] = cachedChunk{tlog.LeafHash(chunk[:]), chunk} // The chunk may be newer than hash.
 	return chunk, nil
+}
+
+func (s *LedgerSource) readChunk(ctx context.Context, number uint64) (*ledger.Chunk, error) {
+	raw, err := ledger.RecordsOf(ctx, s.reader)(ledger.RecordChunk, binary.BigEndian.AppendUint64(nil, number))
+	if err != nil {
+		return nil, err
+	}
+	if len(raw) != ledger.ChunkSize {
+		return nil, fmt.Errorf("status chunk %d has %d bytes", number, len(raw))
+	}
+	chunk := ledger.Chunk(raw)
+	return &chunk, nil
 }
 
 func certStatusOf(c ledger.CertificateInfo) (CertStatus, error) {

@@ -7,7 +7,6 @@ import (
 	"encoding/asn1"
 	"encoding/base64"
 	"encoding/binary"
-	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -199,84 +198,15 @@ func TestProofsMustMatchStatus(t *testing.T) {
 	}
 }
 
-// fakeRecords is a Reader that serves the test's records, and counts the reads.
-type fakeRecords struct {
-	ledger.Reader
-	height uint64
-	kept   map[string][]byte // kind and key -> value
-	reads  map[ledger.RecordKind]int
+// truncatedChunks is a Reader whose status chunks lack a byte.
+type truncatedChunks struct{ ledger.Reader }
+
+func (truncatedChunks) Record(context.Context, ledger.RecordKind, []byte) ([]byte, error) {
+	return make([]byte, ledger.ChunkSize-1), nil
 }
 
-func (r *fakeRecords) keep(kind ledger.RecordKind, key []byte, v any) {
-	r.kept[string(kind)+string(key)] = ledger.Encode(v)
-}
-
-func (r *fakeRecords) Head(context.Context) (ledger.Head, error) {
-	return ledger.Head{Height: r.height}, nil
-}
-
-func (r *fakeRecords) Records(_ context.Context, kind ledger.RecordKind, prefix, _ []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
-		r.reads[kind]++
-		if v, ok := r.kept[string(kind)+string(prefix)]; ok {
-			yield(ledger.Record{Key: prefix, Value: v}, nil)
-		}
-	}
-}
-
-// TestStatusChunks checks that a status chunk is read once per height, and is never reused at a later one.
-func TestStatusChunks(t *testing.T) {
-	r := &fakeRecords{height: 1, kept: map[string][]byte{}, reads: map[ledger.RecordKind]int{}}
-	s := NewLedgerSource(r)
-	chunks := map[uint64]*ledger.Chunk{0: {}, 1: {}}
-	var ids []CertID
-	for i, index := range []uint64{5, 1030} {
-		id := certID(t, crypto.SHA256, device(t, "d", int64(i+1)))
-		key := ledger.Hash{byte(i + 1)}
-		// Another certificate had this serial number first.
-		r.keep(ledger.RecordCertID, ledger.SerialKey(id.Serial), ledger.CertIDRecord{LogIndex: 2})
-		r.keep(ledger.RecordPublication, ledger.PublicationKey(2), ledger.PublicationRecord{LogIndex: 2, Issuer: []byte{1}, KeyBits: []byte{2}})
-		r.keep(ledger.RecordCertID, ledger.CertIDKey(2, id.IssuerNameHash, id.IssuerKeyHash, id.Serial), ledger.CertIDRecord{LogIndex: index})
-		r.keep(ledger.RecordPublication, ledger.PublicationKey(index), ledger.PublicationRecord{LogIndex: index, Key: key})
-		ids = append(ids, id)
-	}
-	set := func(i int, status ledger.Status) {
-		index := []uint64{5, 1030}[i]
-		key := ledger.Hash{byte(i + 1)}
-		chunks[uint64(i)].Set(index, status)
-		r.kept[string(ledger.RecordChunk)+string(binary.BigEndian.AppendUint64(nil, uint64(i)))] = bytes.Clone(chunks[uint64(i)][:])
-		k := ledger.KeyRecord{Certificates: []ledger.CertificateInfo{{LogIndex: index, EntryStatus: ledger.EntryStatus{Status: status, Cause: 9, Since: 5000, Reason: 1}}}}
-		r.kept[string(ledger.RecordKey)+string(key[:])] = k.Encode()
-	}
-	expect := func(i int, want State, reads int) {
-		t.Helper()
-		before := r.reads[ledger.RecordChunk]
-		got, err := s.Status(t.Context(), ids[i])
-		if err != nil || got.State != want || r.reads[ledger.RecordChunk] != before+reads {
-			t.Errorf("certificate %d: %+v, %v, %d chunks read", i, got, err, r.reads[ledger.RecordChunk]-before)
-		}
-	}
-	set(0, ledger.Good)
-	set(1, ledger.Good)
-	expect(0, Good, 1)
-	expect(1, Good, 1)
-	expect(0, Good, 0)
-	expect(1, Good, 0)
-	r.height++
-	set(0, ledger.Revoked)
-	expect(1, Good, 1) // reading the other chunk first must not revive the old copy of this one
-	expect(0, Revoked, 1)
-	expect(0, Revoked, 0)
-	r.height++
-	set(0, ledger.Suspended)
-	expect(0, Suspended, 1)
-	r.height++
-	set(0, ledger.Good)
-	expect(0, Good, 1)
-	// A missing or truncated chunk is an error, not a status.
-	r.height++
-	r.kept[string(ledger.RecordChunk)+string(make([]byte, 8))] = make([]byte, 255)
-	if got, err := s.Status(t.Context(), ids[0]); err == nil {
+func TestTruncatedChunkIsAnError(t *testing.T) {
+	if got, err := NewLedgerSource(truncatedChunks{}).StatusOf(t.Context(), 5); err == nil {
 		t.Errorf("got %+v from a truncated chunk", got)
 	}
 }

@@ -130,6 +130,20 @@ func (n *Node) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, e
 	return ledger.StatusAnswer{LogIndex: index, Status: chunk.Get(index), Proof: proof}, err
 }
 
+// ChunkHash returns the leaf hash of a status chunk in the final state, or ledger.ErrNotFound. It does not read the
+// index, so a caller can cheaply check whether its copy of the chunk is current.
+func (n *Node) ChunkHash(ctx context.Context, number uint64) (ledger.Hash, error) {
+	v, err := n.viewFor(ctx)
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	defer v.release()
+	if number >= v.state.Chunks().Len() {
+		return ledger.Hash{}, ledger.ErrNotFound
+	}
+	return v.state.Chunks().Leaf(number), nil
+}
+
 func (n *Node) chunk(v *view, number uint64) (c ledger.Chunk, err error) {
 	raw, err := v.record(ledger.RecordChunk, state.Uint64Key(number))
 	copy(c[:], raw)

@@ -4,11 +4,14 @@ import (
 	"crypto"
 	"crypto/x509"
 	"encoding/asn1"
+	"math/big"
 	"testing"
 
 	_ "crypto/sha1"
 	_ "crypto/sha512"
 
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -18,10 +21,12 @@ import (
 // SHA-256 or SHA-384 (RFC 6960, section 4.1.1). It covers batches, shared serial numbers and restarts. The test
 // computes the CertID from what crypto/x509 parses.
 func TestLookupByCertID(t *testing.T) {
+	const longSerial = 1 << 60
 	x := start(t, 1, plenty, nil)
 	year := ledgertest.Start.AddDate(1, 0, 0)
 	ders := [][]byte{x.c.Device("ACME-1", dns, 0), x.c.Device("ACME-2", dns, 0), x.c.Device("ACME-1", dns, 1),
-		withSerialNumber(t, x, "ACME-3", 5, year), withSerialNumber(t, x, "ACME-4", 5, year)}
+		withSerialNumber(t, x, "ACME-3", 5, year), withSerialNumber(t, x, "ACME-4", 5, year),
+		withSerialNumber(t, x, "ACME-7", longSerial, year), withSerialNumber(t, x, "ACME-8", longSerial, year)}
 	var bodies [][]byte
 	for _, d := range ders {
 		bodies = append(bodies, ledgertest.Publish(d))
@@ -31,8 +36,8 @@ func TestLookupByCertID(t *testing.T) {
 		indexes = append(indexes, v.LogIndex)
 	}
 	x.reload()
-	for _, device := range []string{"ACME-5", "ACME-6"} {
-		ders = append(ders, withSerialNumber(t, x, device, 5, year))
+	for device, serial := range map[string]int64{"ACME-5": 5, "ACME-6": longSerial} {
+		ders = append(ders, withSerialNumber(t, x, device, serial, year))
 		indexes = append(indexes, x.publish(ders[len(ders)-1]))
 	}
 	for i, der := range ders {
@@ -49,23 +54,28 @@ func TestLookupByCertID(t *testing.T) {
 		}
 		for alg, h := range map[uint8]crypto.Hash{1: crypto.SHA1, 2: crypto.SHA256, 3: crypto.SHA384} {
 			sum := func(b []byte) []byte { d := h.New(); d.Write(b); return d.Sum(nil) }
-			find := func(name, key []byte) *ledger.PublicationRecord {
-				got, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
-					alg, sum(name), sum(key), cert.SerialNumber.Bytes())
+			find := func(name, key []byte) (index uint64, found bool, reads int) {
+				index, found, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) {
+					reads++
+					return x.store.Get(state.Key(kind, key))
+				}, alg, sum(name), sum(key), testkit.Must(profile.Parse(der)).Serial)
 				if err != nil {
 					t.Fatal(err)
 				}
-				return got
+				return index, found, reads
 			}
-			got := find(cert.RawIssuer, spki.Key.Bytes)
-			if got == nil || got.Key != ledger.Sum(cert.RawSubjectPublicKeyInfo) || got.LogIndex != indexes[i] {
-				t.Errorf("certificate %d by %s: %+v", i, h, got)
+			wantReads := 1
+			if cert.SerialNumber.Cmp(big.NewInt(longSerial)) == 0 && cert.Subject.SerialNumber != "ACME-7" {
+				wantReads = 2 // It has copied a long serial number.
 			}
-			if got := find(cert.RawSubject[1:], spki.Key.Bytes); got != nil {
-				t.Errorf("another issuer's certificate by %s: %+v", h, got)
+			if index, found, reads := find(cert.RawIssuer, spki.Key.Bytes); !found || index != indexes[i] || reads != wantReads {
+				t.Errorf("certificate %d by %s: index %d, found %t, %d reads", i, h, index, found, reads)
 			}
-			if got := find(cert.RawIssuer, spki.Key.Bytes[1:]); got != nil {
-				t.Errorf("another key's certificate by %s: %+v", h, got)
+			if index, found, _ := find(cert.RawSubject[1:], spki.Key.Bytes); found {
+				t.Errorf("another issuer's certificate by %s: index %d", h, index)
+			}
+			if index, found, _ := find(cert.RawIssuer, spki.Key.Bytes[1:]); found {
+				t.Errorf("another key's certificate by %s: index %d", h, index)
 			}
 		}
 	}

@@ -1,10 +1,6 @@
 package state
 
 import (
-	"crypto"
-	_ "crypto/sha1" // of CertIDs
-	_ "crypto/sha256"
-	_ "crypto/sha512"
 	"errors"
 	"fmt"
 	"maps"
@@ -284,7 +280,7 @@ func (f *applier) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, i
 		f.st.put(ledger.RecordUnprovenDER, info.DER[:], k.ID)
 	}
 	rec := ledger.PublicationRecord{LogIndex: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
-		Endorser: info.Endorser, Published: e.Time, NotAfter: info.NotAfter, Issuer: cert.Issuer, KeyBits: issuer}
+		Endorser: info.Endorser, Published: e.Time, NotAfter: info.NotAfter}
 	if e.Batch != nil {
 		rec.Batch = e.Batch[:]
 		if err := f.addToBatch(e, at); err != nil {
@@ -328,34 +324,20 @@ func (f *applier) certIDs(cert *profile.Certificate, issuer []byte, at uint64) e
 	if cert.SharesSerialNumber() {
 		return nil // OCSP must not answer for one device with the status of another.
 	}
-	rec := ledger.CertIDRecord{LogIndex: at}.Encode()
-	first := ledger.SerialKey(cert.Serial)
-	taken, err := f.st.raw(ledger.RecordCertID, first)
-	if err != nil {
-		return err
+	records, err := ledger.NewCertIDRecords(f.st.raw, cert.Issuer, issuer, cert.Serial, at)
+	for _, r := range records {
+		f.st.write(ledger.RecordCertID, r.Key, r.Value)
 	}
-	if taken == nil {
-		f.st.write(ledger.RecordCertID, first, rec)
-		return nil
-	}
-	for alg, hash := range ledger.CertIDAlgorithms() {
-		f.st.write(ledger.RecordCertID, ledger.CertIDKey(alg, digest(hash, cert.Issuer), digest(hash, issuer), cert.Serial), rec)
-	}
-	return nil
-}
-
-func digest(hash crypto.Hash, b []byte) []byte {
-	h := hash.New()
-	h.Write(b)
-	return h.Sum(nil)
+	return err
 }
 
 // certIDTaken reports whether a certificate's CertID is in use. It checks one hash algorithm, because the others would
 // give the same answer.
 func (s *State) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
-	const alg, hash = 2, crypto.SHA256
-	p, err := ledger.FindCertID(s.raw, alg, digest(hash, cert.Issuer), digest(hash, issuer), cert.Serial)
-	return p != nil, err
+	const sha256ID = 2
+	name, key := ledger.Sum(cert.Issuer), ledger.Sum(issuer)
+	_, taken, err := ledger.FindCertID(s.raw, sha256ID, name[:], key[:], cert.Serial)
+	return taken, err
 }
 
 func (f *applier) statusChange(l *ledger.OpEntry, c *ledger.StatusChange, at uint64) error {

@@ -257,7 +257,7 @@ func (f *applier) indexOperator(rec *ledger.OperatorCertificate, cert *profile.C
 	rec.Previous, user.Newest = user.Newest, rec.LogIndex
 	der, entry := ledger.Sum(cert.Raw), ledger.PublicationKey(rec.LogIndex)
 	pub := ledger.PublicationRecord{LogIndex: rec.LogIndex, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
-		Endorser: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert), Issuer: cert.Issuer, KeyBits: issuer}
+		Endorser: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert)}
 	f.st.write(ledger.RecordPublication, entry, pub.Encode())
 	f.st.put(ledger.RecordOperator, entry, rec)
 	f.st.write(ledger.RecordOperatorDER, der[:], ledger.CertIDRecord{LogIndex: rec.LogIndex}.Encode())

@@ -102,10 +102,10 @@ func TestPublishByChain(t *testing.T) {
 	}
 	cert, parent := parsed(t, der), parsed(t, ca)
 	for alg, hash := range ledger.CertIDAlgorithms() {
-		found, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
+		index, found, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
 			alg, sumBy(hash, cert.RawIssuer), sumBy(hash, keyBits(t, parent)), read.Serial)
-		if err != nil || found == nil || found.LogIndex != v.LogIndex {
-			t.Errorf("CertID of algorithm %d finds %+v (%v)", alg, found, err)
+		if err != nil || !found || index != v.LogIndex {
+			t.Errorf("CertID of algorithm %d finds %d, %t (%v)", alg, index, found, err)
 		}
 	}
 	expect(t, x.one(byCA(der, ca), "device/ACME-1"), reason.AlreadyPublished)

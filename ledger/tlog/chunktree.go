@@ -111,18 +111,19 @@ func (t *ChunkTree) Root() Hash {
 
 // Leaf returns the leaf hash of chunk i. It panics if i is out of range.
 func (t *ChunkTree) Leaf(i uint64) Hash {
-	leaf, _ := t.descend(i)
-	return leaf
+	return t.descend(i, func(Hash) {})
 }
 
 // Path returns the audit path of chunk i, from the leaf's sibling upwards (RFC 6962 section 2.1.1). It panics if i is
 // out of range.
-func (t *ChunkTree) Path(i uint64) []Hash {
-	_, path := t.descend(i)
+func (t *ChunkTree) Path(i uint64) (path []Hash) {
+	t.descend(i, func(sibling Hash) { path = append(path, sibling) })
+	slices.Reverse(path)
 	return path
 }
 
-func (t *ChunkTree) descend(i uint64) (leaf Hash, path []Hash) {
+// descend returns the leaf hash of chunk i. It passes each sibling on the way down to visit.
+func (t *ChunkTree) descend(i uint64, visit func(sibling Hash)) Hash {
 	if i >= t.n {
 		panic(fmt.Sprintf("tlog: chunk %d of a tree of %d chunks", i, t.n))
 	}
@@ -130,13 +131,12 @@ func (t *ChunkTree) descend(i uint64) (leaf Hash, path []Hash) {
 	for n := t.n; n > 1; {
 		k := split(n)
 		if i < k {
-			path = append(path, node.right.hash)
+			visit(node.right.hash)
 			node, n = node.left, k
 		} else {
-			path = append(path, node.left.hash)
+			visit(node.left.hash)
 			node, n, i = node.right, n-k, i-k
 		}
 	}
-	slices.Reverse(path)
-	return node.hash, path
+	return node.hash
 }
