@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
@@ -18,9 +19,12 @@ const Unlimited = -1
 const (
 	burstSeconds   = 10      // a client may save up the requests of this many seconds
 	maxClients     = 1 << 16 // idle clients that a listener remembers, at about 250 bytes each
-	clientTurns    = 4       // requests or reads of one client that may proceed in one round of the scheduler
+	clientTurns    = 4       // turns that one client may take in one round of the scheduler
 	fewConnections = 16      // open connections that a client may have before its reads take turns
 )
+
+// turnLength is the time for which a client's requests and reads may start after one of them has taken a turn.
+const turnLength = 500 * time.Microsecond
 
 // Limits are the limits of one listener. A client is an IPv4 address or an IPv6 /56, as in package share. A field that
 // is 0 has its default, which lets a few thousand devices share one address.
@@ -71,13 +75,29 @@ type usage struct {
 	tokens                share.Bucket
 	waiting               int           // requests in awaitTurn
 	turns                 chan struct{} // semaphore of takeTurn
+	turnEnds              atomic.Pointer[time.Time]
 }
 
-// takeTurn moves the caller to the back of the run queue, where at most clientTurns goroutines of the client wait at once.
+// takeTurn returns at once during a turn of the client. Otherwise it starts one, and moves the caller to the back of the run
+// queue, where at most clientTurns goroutines of the client wait at once.
+//
+// A turn is a length of time, so a costly request uses one up, and cheap ones share it. A yield for each request would cost
+// a good part of a cached OCSP answer.
 func (u *usage) takeTurn() {
+	if u.hasTurn() {
+		return
+	}
 	u.turns <- struct{}{}
-	runtime.Gosched()
+	if !u.hasTurn() {
+		u.turnEnds.Store(new(time.Now().Add(turnLength)))
+		runtime.Gosched()
+	}
 	<-u.turns
+}
+
+func (u *usage) hasTurn() bool {
+	end := u.turnEnds.Load()
+	return end != nil && time.Until(*end) > 0
 }
 
 // newLimiter returns a limiter with the configured limits, or else the listener's, or else the defaults.
@@ -156,9 +176,9 @@ func (l *limiter) disconnect(u *usage) {
 // requests of that client are waiting already.
 //
 // Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the time.
-// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a request goes to the back of the run
-// queue, and only clientTurns requests of a client may be there at once. That delays nobody while a processor is idle.
-// The turn ends before the handler starts, so a request that waits for the network does not hold up the next one.
+// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns turns in one
+// round of the scheduler. That delays nobody while a processor is idle. A turn does not wait for the handler, so a request
+// that waits for the network does not hold up the next one.
 func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	if l.limits.ClientRequests == Unlimited {
 		return true
@@ -181,7 +201,7 @@ func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 }
 
 // awaitReadTurn lets the daemon's other work run before it processes bytes from a client that has many connections. This
-// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read takes a turn, because
+// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read needs a turn, because
 // the client decides which read completes a costly message. The limit on connections bounds the reads that wait.
 func (l *limiter) awaitReadTurn(u *usage) {
 	if u == nil || l.limits.ClientRequests == Unlimited {

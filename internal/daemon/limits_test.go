@@ -79,10 +79,35 @@ func TestRequestsInProgress(t *testing.T) {
 	testkit.Eventually(t, "the client is served again", func() bool { return get("127.0.0.2", url) == "200 " })
 }
 
+// stepsInTurn is the number of calls of step that use up a turn.
+const stepsInTurn = 10
+
+// step keeps the processor busy, as a request or a part of a handshake does.
+func step() {
+	for begin := time.Now(); time.Since(begin) < turnLength/stepsInTurn; {
+	}
+}
+
+// roundsFor returns the least number of times that other work must run during a client's steps. It allows for a
+// scheduler that is not quite fair.
+func roundsFor(steps int) int { return steps / stepsInTurn / clientTurns / 5 }
+
+func TestCheapRequestsShareATurn(t *testing.T) {
+	u, _ := newLimiter(Limits{}, Limits{}).attribute(netip.MustParseAddr("192.0.2.1"), time.Now())
+	if u.takeTurn(); u.turnEnds.Load() == nil {
+		t.Fatal("the first request has started no turn")
+	}
+	u.turnEnds.Store(new(time.Now().Add(time.Hour)))
+	for range clientTurns {
+		u.turns <- struct{}{}
+	}
+	u.takeTurn() // It would block if it needed another turn.
+}
+
 // TestBusyClientLeavesTimeForOtherWork counts how often a goroutine gets the only processor while one client sends
 // requests on many connections.
 func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
-	const connections, requests = 200, 10_000
+	const connections, requests = 200, 4000
 	d, _ := start(t, Settings{}, echoClient)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, path := range []string{"/", "/healthz"} {
@@ -92,6 +117,7 @@ func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
 			go func() {
 				for range requests / connections {
 					d.ports[0].server.Handler.ServeHTTP(httptest.NewRecorder(), r)
+					step()
 					answered.Add(1)
 				}
 			}()
@@ -100,7 +126,7 @@ func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
 		for ; answered.Load() < requests; rounds++ {
 			runtime.Gosched()
 		}
-		if want := requests / clientTurns / 5; rounds < want {
+		if want := roundsFor(requests); rounds < want {
 			t.Errorf("other work ran %d times during %d requests for %s, want at least %d", rounds, requests, path, want)
 		}
 	}
@@ -115,7 +141,7 @@ func (floodConn) RemoteAddr() net.Addr       { return &net.TCPAddr{IP: net.IPv4(
 // TestBusyConnectionsLeaveTimeForOtherWork counts how often a goroutine gets the only processor while one client sends
 // bytes that never become a request, as it does in a flood of TLS handshakes.
 func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
-	const reads = 40_000
+	const reads = 4000
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, c := range map[string]struct {
 		limits      Limits
@@ -135,6 +161,7 @@ func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
 			go func() {
 				for range reads / c.connections {
 					flood.Read(make([]byte, 1))
+					step()
 				}
 				finished.Add(1)
 			}()
@@ -143,7 +170,7 @@ func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
 		for ; finished.Load() < int64(c.connections); rounds++ {
 			runtime.Gosched()
 		}
-		if tookTurns := rounds >= reads/clientTurns/5; tookTurns != c.wantTurns {
+		if tookTurns := rounds >= roundsFor(reads); tookTurns != c.wantTurns {
 			t.Errorf("%s: other work ran %d times during %d reads, want turns: %t", name, rounds, reads, c.wantTurns)
 		}
 	}
