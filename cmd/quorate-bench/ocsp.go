@@ -1,14 +1,12 @@
 package main
 
 import (
+	"crypto"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"runtime"
-	"runtime/pprof"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,22 +16,24 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/internal/server"
 )
 
 func newBenchOCSP() *cobra.Command {
 	b := &ocspBench{}
-	b.members, b.filled = 1, b.remember
+	b.members, b.filled = 1, b.rememberSome
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
-		Use:   "ocsp [--certs 1000] [--json]",
-		Short: "OCSP answers per second, against a bare HTTP server",
+		Use:   "ocsp [--certs 20000] [--json]",
+		Short: "OCSP answers per second, against a bare server that signs and one that does not",
 		Long: `Run one temporary member on this machine with --certs published certificates. Compare its OCSP responder with
 limits that are measured in the same run:
 
-  answers   GET and POST requests for random certificates, over loopback. The limit is a bare net/http server that
+  uncached  One GET request each for up to 50,000 certificates from all over the log, over loopback. Each needs a read
+            from the index and a signature. The limit is a bare net/http server that signs with the same key.
+  cached    GET and POST requests for random ones of those certificates. The limit is a bare net/http server that
             always returns the same headers and body.
-  signing   Requests with a nonce, which cannot be cached, and the first request for each certificate, which also
-            needs an index lookup. They go directly to the handler, on all cores. The limit is crypto/ecdsa signing
-            with the same key.
+  nonce     Requests with a nonce, which are signed each time. They go directly to the handler, on all cores. The limit
+            is crypto/ecdsa signing with the same key.
 
 If OpenSSL is installed, "openssl ocsp" is measured under the same load.
 
@@ -41,11 +41,11 @@ Each measurement is repeated in several turns, and the median is reported. The c
 they do as little as possible. One response per turn is verified.`,
 		Example: "  quorate-bench ocsp\n  quorate-bench ocsp --certs 1000000 --json",
 	})
-	cmd.count(&b.preload, "certs", 1000, 1, 20_000_000, "certificates to publish and query")
+	cmd.count(&b.preload, "certs", 20_000, 1, 20_000_000, "certificates to publish")
 	cmd.count(&b.turns, "turns", 25, 1, 1000, "repetitions of each measurement")
-	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond, "duration of one load period; each server gets two per turn")
+	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond, "duration of one cached load period; each server gets two per turn")
 	cmd.count(&b.connections, "connections", 16, 1, 1000, "concurrent connections")
-	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the responder's last GET turn to this file")
+	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the uncached turns to this file")
 	cmd.checks = append(cmd.checks, func() error { return checkRange("slice", b.slice, 10*time.Millisecond, time.Minute) })
 	return cmd.Command
 }
@@ -55,7 +55,9 @@ type ocspFigures struct {
 	Certs int `json:"certs"`
 	Cores int `json:"cores"`
 
-	// These three are for the HTTP method with the lower ratio.
+	Uncached methodFigures `json:"uncached"` // against a bare server that signs
+
+	// These three are for cached answers, by the HTTP method with the lower ratio.
 	AnswersPerSecond   float64 `json:"answers_per_second"`
 	PlainHTTPPerSecond float64 `json:"plain_http_per_second"`
 	Ratio              float64 `json:"ratio"` // median over turns of answers / plain HTTP
@@ -73,7 +75,7 @@ type ocspFigures struct {
 	ResidentMiB float64 `json:"resident_mib"`
 }
 
-// methodFigures are the results for one HTTP method.
+// methodFigures are the results for one kind of request.
 type methodFigures struct {
 	AnswersPerSecond   float64   `json:"answers_per_second"`
 	PlainHTTPPerSecond float64   `json:"plain_http_per_second"`
@@ -86,17 +88,32 @@ type methodFigures struct {
 	PlainHTTPCPUMicroseconds float64 `json:"plain_http_cpu_us"`
 }
 
+// summarise returns the medians of the turns. Each has the load of the responder and that of the bare server.
+func summarise(turns [][2]loaded) (f methodFigures) {
+	var rates, costs [2][]float64
+	for _, sides := range turns {
+		for i, side := range sides {
+			rates[i], costs[i] = append(rates[i], side.perSecond()), append(costs[i], side.cpuMicroseconds())
+		}
+		f.Ratios = append(f.Ratios, sides[0].perSecond()/sides[1].perSecond())
+	}
+	f.AnswersPerSecond, f.PlainHTTPPerSecond, f.Ratio = median(rates[0]), median(rates[1]), median(slices.Clone(f.Ratios))
+	f.AnswerCPUMicroseconds, f.PlainHTTPCPUMicroseconds = median(costs[0]), median(costs[1])
+	return f
+}
+
+func (f *methodFigures) table(w table, name, baseline string) {
+	w.row(name+": answers", "%.0f/s", f.AnswersPerSecond)
+	w.row(name+": "+baseline, "%.0f/s", f.PlainHTTPPerSecond)
+	w.row(name+": ratio", "%.2f (turns %.2f)", f.Ratio, f.Ratios)
+	w.row(name+": CPU time, including the client", "%.1f us, bare %.1f us", f.AnswerCPUMicroseconds, f.PlainHTTPCPUMicroseconds)
+}
+
 func (r *ocspFigures) table(w table) {
 	w.row("certificates, cores", "%d, %d", r.Certs, r.Cores)
-	for _, m := range []struct {
-		name string
-		methodFigures
-	}{{"GET", r.Get}, {"POST", r.Post}} {
-		w.row(m.name+": answers", "%.0f/s", m.AnswersPerSecond)
-		w.row(m.name+": bare HTTP server", "%.0f/s", m.PlainHTTPPerSecond)
-		w.row(m.name+": ratio", "%.2f (turns %.2f)", m.Ratio, m.Ratios)
-		w.row(m.name+": CPU time per answer, including the client", "%.1f us, bare %.1f us", m.AnswerCPUMicroseconds, m.PlainHTTPCPUMicroseconds)
-	}
+	r.Uncached.table(w, "uncached", "bare signing server")
+	r.Get.table(w, "cached GET", "bare HTTP server")
+	r.Post.table(w, "cached POST", "bare HTTP server")
 	r.signingFigures.table(w)
 	if r.OpenSSLPerSecond > 0 {
 		w.row("openssl ocsp as the responder", "%.0f/s", r.OpenSSLPerSecond)
@@ -114,22 +131,31 @@ type ocspBench struct {
 
 	requests [][]byte      // one DER request per certificate
 	asked    *atomic.Int64 // if not nil, the requests are sent in order, so that the responder has not cached them
-	plain    *http.Server
-	hosts    [2]string // of the responder and of the bare server
-	bodySize int
+	seen     int           // preloaded certificates that rememberSome has seen
+	hosts    [2]string     // of the responder and of the bare server
+	key      crypto.Signer // the responder's
+	header   http.Header   // of the response that the bare servers return
+	body     []byte
 	verified *x509.Certificate // the responder's certificate
 }
 
 func (b *ocspBench) run() (_ figures, err error) {
 	r := &ocspFigures{Certs: b.preload, Cores: runtime.NumCPU()}
+	if err := b.readResponse(); err != nil {
+		return nil, err
+	}
+	if r.Uncached, err = b.uncached(); err != nil {
+		return nil, fmt.Errorf("measuring uncached answers: %w", err)
+	}
 	if r.signingFigures, err = b.signing(); err != nil {
 		return nil, fmt.Errorf("measuring signing: %w", err)
 	}
-	if err := b.startPlain(); err != nil {
+	plain, err := b.startBare(nil)
+	if err != nil {
 		return nil, err
 	}
-	defer b.plain.Close()
-	r.AnswerBytes = b.bodySize
+	defer plain.Close()
+	r.AnswerBytes = len(b.body)
 	for _, m := range []struct {
 		method string
 		out    *methodFigures
@@ -162,22 +188,42 @@ func (b *ocspBench) remember(ders [][]byte) error {
 	return nil
 }
 
-// startPlain starts the baseline: an HTTP server with the responder's settings that always returns the same response.
-func (b *ocspBench) startPlain() error {
+// maxAsked limits the certificates that "quorate-bench ocsp" asks about, so that a large log takes no longer to measure.
+const maxAsked = 50_000
+
+// rememberSome is like remember, for at most maxAsked of the preloaded certificates at even distances.
+func (b *ocspBench) rememberSome(ders [][]byte) error {
+	var some [][]byte
+	for _, der := range ders {
+		if b.seen%((b.preload+maxAsked-1)/maxAsked) == 0 {
+			some = append(some, der)
+		}
+		b.seen++
+	}
+	return b.remember(some)
+}
+
+// readResponse reads the responder's key and certificate, and one response for the bare servers to return.
+func (b *ocspBench) readResponse() error {
 	m := b.running[0]
-	b.hosts[0] = m.URL[len("http://"):]
+	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
+	if err != nil {
+		return err
+	}
 	responders, err := b.readResponders()
 	if err != nil {
 		return err
 	}
-	b.verified = responders[0]
-	header, body, err := b.answer(http.MethodGet, b.requests[0])
-	if err != nil {
-		return err
-	}
-	b.bodySize = len(body)
+	b.hosts[0], b.key, b.verified = m.URL[len("http://"):], keys.Responder, responders[0]
+	b.header, b.body, err = b.answer(http.MethodGet, b.requests[0])
+	return err
+}
+
+// startBare starts a baseline: an HTTP server with the responder's settings that always returns the same response. If key
+// is not nil, it first signs that response as the responder would.
+func (b *ocspBench) startBare(key crypto.Signer) (*http.Server, error) {
 	get, post := http.Header{}, http.Header{}
-	for name, value := range header {
+	for name, value := range b.header {
 		switch name {
 		case "Date", "Content-Length": // net/http sets these.
 			continue
@@ -188,9 +234,15 @@ func (b *ocspBench) startPlain() error {
 	}
 	post["Cache-Control"] = []string{"no-store"}
 	// The limits are those of a node.
-	b.plain = &http.Server{ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second, WriteTimeout: 2 * time.Minute,
+	bare := &http.Server{ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second, WriteTimeout: 2 * time.Minute,
 		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if key != nil {
+				if _, err := crypto.SignMessage(key, nil, b.body, crypto.SHA256); err != nil {
+					http.Error(w, err.Error(), http.StatusInternalServerError)
+					return
+				}
+			}
 			h, from := w.Header(), get
 			if req.Method == http.MethodPost {
 				from = post
@@ -198,11 +250,14 @@ func (b *ocspBench) startPlain() error {
 			for name, value := range from {
 				h[name] = value
 			}
-			_, _ = w.Write(body)
+			_, _ = w.Write(b.body)
 		})}
-	address, err := serve(b.plain)
+	address, err := serve(bare)
+	if err != nil {
+		return nil, err
+	}
 	b.hosts[1] = address.String()
-	return err
+	return bare, nil
 }
 
 // readResponders returns the certificate of each member's OCSP responder.
@@ -226,53 +281,28 @@ func (b *ocspBench) answer(method string, der []byte) (http.Header, []byte, erro
 	return header, body, nil
 }
 
-// method measures one HTTP method. Each turn runs the responder, the baseline twice, and the responder again, so that
-// background load affects both equally.
-func (b *ocspBench) method(method string) (out methodFigures, err error) {
-	var rates, costs [2][]float64
-	for turn := range b.turns + 1 {
+// method measures cached answers by one HTTP method. Each turn runs the responder, the baseline twice, and the responder
+// again, so that background load affects both equally. The first turn is a warm-up.
+func (b *ocspBench) method(method string) (methodFigures, error) {
+	turns := make([][2]loaded, b.turns+1)
+	for turn := range turns {
 		if _, _, err := b.answer(method, b.requests[turn%len(b.requests)]); err != nil {
-			return out, err
+			return methodFigures{}, err
 		}
-		var sides [2]loaded
-		for part, side := range []int{0, 1, 1, 0} {
-			profiled := b.profileFile != "" && part == 0 && turn == b.turns && method == http.MethodGet
-			one, err := b.measure(method, side, profiled)
+		for _, side := range []int{0, 1, 1, 0} {
+			runtime.GC() // Do not charge this side for the other side's garbage.
+			one, err := b.load(method, b.hosts[side])
 			if err != nil {
-				return out, err
+				return methodFigures{}, err
 			}
-			sides[side].add(one)
+			turns[turn][side].add(one)
 		}
-		if turn == 0 {
-			continue // The first turn is a warm-up.
-		}
-		for side := range sides {
-			rates[side] = append(rates[side], sides[side].perSecond())
-			costs[side] = append(costs[side], sides[side].cpuMicroseconds())
-		}
-		ratio := sides[0].perSecond() / sides[1].perSecond()
-		out.Ratios = append(out.Ratios, ratio)
-		b.logf("%s, turn %d of %d: %.0f answers/s, bare %.0f/s, ratio %.2f", method, turn, b.turns, sides[0].perSecond(), sides[1].perSecond(), ratio)
+		b.logTurn("cached "+method, turn, turns[turn])
 	}
-	out.AnswersPerSecond, out.PlainHTTPPerSecond, out.Ratio = median(rates[0]), median(rates[1]), median(slices.Clone(out.Ratios))
-	out.AnswerCPUMicroseconds, out.PlainHTTPCPUMicroseconds = median(costs[0]), median(costs[1])
-	return out, nil
+	return summarise(turns[1:]), nil
 }
 
-// measure loads the responder (side 0) or the baseline (side 1), optionally with a CPU profile.
-func (b *ocspBench) measure(method string, side int, profiled bool) (out loaded, err error) {
-	runtime.GC() // Do not charge this side for the other side's garbage.
-	if !profiled {
-		return b.load(method, b.hosts[side])
-	}
-	f, err := os.Create(b.profileFile)
-	if err != nil {
-		return out, err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := pprof.StartCPUProfile(f); err != nil {
-		return out, err
-	}
-	defer pprof.StopCPUProfile()
-	return b.load(method, b.hosts[side])
+func (b *ocspBench) logTurn(name string, turn int, sides [2]loaded) {
+	answers, bare := sides[0].perSecond(), sides[1].perSecond()
+	b.logf("%s, turn %d: %.0f answers/s, bare %.0f/s, ratio %.2f", name, turn, answers, bare, answers/bare)
 }
