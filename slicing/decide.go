@@ -154,6 +154,10 @@ func (r *Request) attribute(peer *Peer) Decision {
 		return refusal(Refuse, reason.OperationUnknown, "the method and the path are neither a roaming operation nor a recorded callback")
 	case r.unsupported != "":
 		return refusal(Refuse, reason.OperationUnknown, "%s is not supported", r.unsupported)
+	case r.unlisted != "" && !r.Callback:
+		return refusal(Refuse, reason.OperationUnknown, "%s is not supported in this operation", r.unlisted)
+	case r.operation.required != "" && !r.hasRequired:
+		return refusal(Refuse, reason.OperationUnknown, "this operation needs %s", r.operation.required)
 	case namesAPI(r.Prefix):
 		return refusal(Refuse, reason.OperationUnknown, "the path in %s names an API", HeaderTarget)
 	case (r.Kind == Use || r.Kind == Release) && (r.Resource == nil || !slices.Contains(peer.Networks, r.Resource.Partner)):

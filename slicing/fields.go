@@ -1,6 +1,7 @@
 package slicing
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,10 +12,10 @@ import (
 	"strings"
 )
 
-// A field is a JSON member or a parameter that names a network or a slice.
+// A field is a JSON member or a parameter that names a network, a slice or an API.
 type field struct {
 	name string
-	read func(r *Request, value []byte) error // nil if the gate cannot tell which slices the field selects
+	read func(r *Request, value []byte) error
 }
 
 // The tables below map folded names to fields. The names are those of the OpenAPI files of 3GPP Release 18.
@@ -24,10 +25,15 @@ var (
 	bodyFields = slices.Concat(
 		fields(readSlice, "sNssai", "hplmnSnssai", "altSnssai", "altHplmnSnssai", "singleNssai"),
 		fields(readFrom, "servingNetwork"),
-		fields(readFromName, "servingNetworkName"),
+		fields(readFromName, "servingNetworkName", "reqNfFqdn", "requesterFqdn"),
 		fields(readGUAMI, "guami"),
+		fields(readBackupAMFs, "backupAmfInfo"),
+		fields(readPLMN, "plmnId"),
+		fields(readFromURI, "amfEeSubscriptionId", "hsmfPduSessionUri", "newSmfPduSessionUri", "interPlmnApiRoot"),
+		fields(readMonitored, "monitoredResourceUris"),
 		fields(readCallback, "vsmfPduSessionUri", "ismfPduSessionUri", "callbackReference", "deregCallbackUri",
-			"pcscfRestorationCallbackUri", "dataRestorationCallbackUri", "reauthNotifyCallbackUri", "nfStatusNotificationUri"),
+			"pcscfRestorationCallbackUri", "dataRestorationCallbackUri", "staleCheckCallbackUri",
+			"nfStatusNotificationUri"),
 		fields(readSUPI, "supi"),
 		fields(readSessionID, "pduSessionId"),
 		fields(readIndication, "requestIndication"),
@@ -36,13 +42,14 @@ var (
 		fields(readCondition, "subscrCond"),
 		fields(readSlices, "targetSnssaiList"),
 		fields(readFrom, "requesterPlmn", "requesterPlmnList", "reqPlmnList"),
-		fields(readFunctions, "scope"),
+		fields(readFunctions, "scope", "targetNfType"),
 		fields(readNRF, "hnrfUri", "hnrfAccessTokenUri"),
-		fields(nil, "targetNsiList", "expectedUeBehaviourThresholds"),
+		fields(readTo, "targetPlmn"),
 	).index()
 	// handshakeFields come from TS 29.573.
 	handshakeFields = slices.Concat(
 		fields(readSender, "sender"),
+		fields(readFromName, "senderN32fFqdn"),
 		fields(readOffered, "plmnIdList"),
 		fields(readTo, "targetPlmnId"),
 		fields(readCapabilities, "supportedSecCapabilityList"),
@@ -53,13 +60,13 @@ var (
 		fields(readSlices, "snssais", "additional-snssais", "single-nssai", "targetSnssaiList"),
 		fields(readSlices, "snssai"), // not in the specifications, but Open5GS's NSSF acts on it
 		fields(readPLMNSlices, "plmn-specific-snssai-list"),
-		fields(readFrom, "requester-plmn-list", "requesterPlmn", "requesterPlmnList"),
-		fields(readTo, "target-plmn-list", "targetPlmn"),
+		fields(readFrom, "requester-plmn-list", "requesterPlmn", "requesterPlmnList", "plmn-id"),
+		fields(readFromName, "requester-nf-instance-fqdn", "requesterFqdn"),
+		fields(readTo, "target-plmn-list", "targetPlmn", "home-plmn-id"),
+		fields(readDataSets, "dataset-names"),
 		fields(readSelection, "slice-info-request-for-pdu-session"),
-		fields(readFunctions, "target-nf-type", "scope"),
+		fields(readFunctions, "target-nf-type", "service-names", "scope", "targetNfType"),
 		fields(readNRF, "hnrf-uri", "nrf-disc-uri", "hnrfAccessTokenUri"),
-		fields(nil, "complex-query", "nsi-list", "targetNsiList", "ml-analytics-info-list",
-			"slice-info-request-for-registration", "slice-info-request-for-ue-cu"),
 	).index()
 	// tokenFields come from TS 29.510.
 	tokenFields = slices.Concat(
@@ -103,9 +110,7 @@ func (r *Request) take(place string, table map[string]field, elements []element)
 			return fmt.Errorf("%s is spelled in another case", f.name)
 		}
 		before := len(r.Slices) + r.shared
-		if f.read == nil {
-			r.unsupported = f.name
-		} else if err := f.read(r, e.value); err != nil {
+		if err := f.read(r, e.value); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
 		if len(r.Slices)+r.shared > before {
@@ -115,13 +120,33 @@ func (r *Request) take(place string, table map[string]field, elements []element)
 	return nil
 }
 
+// admit compares the names in a query or a body with the operation's schema.
+func (r *Request) admit(place, name string) {
+	if !r.operation.allows(place, name) {
+		r.unlisted = fmt.Sprintf("%.40q in the %s", name, place)
+	}
+	if in, required, _ := strings.Cut(r.operation.required, "."); in == place && required == name {
+		r.hasRequired = true
+	}
+}
+
 func readFrom(r *Request, value []byte) error    { return appendEach(&r.From.PLMNs, value, plmnOf) }
 func readTo(r *Request, value []byte) error      { return appendEach(&r.To.PLMNs, value, plmnOf) }
 func readOffered(r *Request, value []byte) error { return appendEach(&r.Offered, value, plmnOf) }
 func readSlices(r *Request, value []byte) error  { return appendEach(&r.Slices, value, sliceOf) }
 
+// readPLMN reads a plmnId. It names the serving network, except in a subscription at the NRF.
+func readPLMN(r *Request, value []byte) error {
+	if r.Path == subscriptionsPath {
+		return readTo(r, value)
+	}
+	return readFrom(r, value)
+}
+
 func readSUPI(r *Request, value []byte) (err error) {
-	r.supi, err = parseString(value)
+	if r.supi, err = parseString(value); r.subscriber() != "" && r.supi != r.subscriber() {
+		r.unlisted = "a body about another subscriber than the path"
+	}
 	return err
 }
 
@@ -171,29 +196,100 @@ func readCondition(r *Request, value []byte) error {
 	return err
 }
 
-// readFunctions reads an NF type, or service names that are separated by spaces.
+// readFunctions reads an NF type, or service names that are separated by spaces or commas.
 func readFunctions(r *Request, value []byte) error {
-	for name := range strings.SplitSeq(strings.Trim(string(value), `"`), " ") {
+	list, err := textOf(value)
+	allShared := true
+	for name := range strings.SplitSeq(strings.ReplaceAll(list, ",", " "), " ") {
 		service, operation, _ := strings.Cut(name, ":") // a scope may name an operation of the service
-		if !slices.Contains(shared, service) || strings.Trim(operation, "abcdefghijklmnopqrstuvwxyz0123456789-_:") != "" {
-			return nil
+		if !reachable(service) || strings.Trim(operation, "abcdefghijklmnopqrstuvwxyz0123456789-_:") != "" {
+			r.unlisted = fmt.Sprintf("the function or service %.40q", name)
 		}
+		allShared = allShared && slices.Contains(shared, service)
 	}
-	r.shared++
+	if allShared {
+		r.shared++
+	}
+	return err
+}
+
+// readDataSets reads the names of a subscriber's data sets, which are separated by commas.
+func readDataSets(r *Request, value []byte) error {
+	for name := range strings.SplitSeq(string(value), ",") {
+		r.selectData(dataSets[name], name, "query.single-nssai")
+	}
 	return nil
 }
 
-// uriOf parses a URI, which is quoted in JSON and bare in a form.
-func uriOf(value []byte) (_ *url.URL, err error) {
-	text := string(value)
-	if strings.HasPrefix(text, `"`) && json.Valid(value) {
-		text, err = parseString(value)
+// readMonitored reads the data that a subscription at the UDM is for. The UDM sends that data in its notifications.
+// Open5GS gives URIs that are relative to the API, such as "imsi-001020000000001/am-data".
+func readMonitored(r *Request, value []byte) error {
+	var uris []*url.URL
+	if err := appendEach(&uris, value, uriOf); err != nil {
+		return err
 	}
+	if len(uris) == 0 {
+		return errors.New("it is empty")
+	}
+	for _, u := range uris {
+		if u.Host != "" {
+			r.To.URIs = append(r.To.URIs, NetworkOf(u.Hostname()))
+		}
+		data, own := strings.CutPrefix(strings.TrimPrefix(u.Path, r.Prefix+"/nudm-sdm/v2/"), r.subscriber()+"/")
+		if !own || u.RawQuery != "" {
+			r.unlisted = "a monitored URI with a query, or for anything but the subscriber's data,"
+		} else {
+			r.selectData(data, data, "body.singleNssai")
+		}
+	}
+	return nil
+}
+
+// selectData holds a request that selects a subscriber's data by some name to the rule for a GET of that data's path. If
+// that GET needs a slice, the request must name one in the given place.
+func (r *Request) selectData(data, name, place string) {
+	switch get := operationOf(http.MethodGet, "/nudm-sdm/v2/"+r.subscriber()+"/"+data); {
+	case data == "" || get.kind == Unknown:
+		r.unlisted = fmt.Sprintf("the data set %.40q", name)
+	case get.slice != "":
+		r.operation.slice = place
+	}
+}
+
+// subscriber returns the SUPI in the path of an operation at the UDM, or "".
+func (r *Request) subscriber() string {
+	if !strings.Contains(r.operation.path, "{supi}") {
+		return ""
+	}
+	return strings.Split(r.Path, "/")[3]
+}
+
+// textOf returns a text that is quoted in JSON and bare in a form.
+func textOf(value []byte) (string, error) {
+	if bytes.HasPrefix(value, []byte(`"`)) && json.Valid(value) {
+		return parseString(bytes.TrimSpace(value))
+	}
+	return string(value), nil
+}
+
+// uriOf parses a URI. Its path may be relative.
+func uriOf(value []byte) (*url.URL, error) {
+	text, err := textOf(value)
 	u, errURL := url.Parse(text)
-	if err != nil || errURL != nil || u.User != nil || u.Fragment != "" || u.Path != "" && !cleanPath(u.Path) {
+	if err != nil || errURL != nil || u.User != nil || u.Fragment != "" ||
+		u.Path != "" && !cleanPath("/"+strings.TrimPrefix(u.Path, "/")) {
 		return nil, errors.New("it is not a plain URL")
 	}
 	return u, nil
+}
+
+// readFromURI reads a URI of the sender's own resource, which the receiver may call later.
+func readFromURI(r *Request, value []byte) error {
+	u, err := uriOf(value)
+	if err == nil {
+		r.From.URIs = append(r.From.URIs, NetworkOf(u.Hostname()))
+	}
+	return err
 }
 
 // readCallback reads a URI that the receiver will call. It must be in the sender's network.
@@ -238,6 +334,23 @@ func readGUAMI(r *Request, value []byte) error {
 	return readFrom(r, values[0])
 }
 
+// readBackupAMFs reads the AMFs that a UDM notifies if the registered one fails.
+func readBackupAMFs(r *Request, value []byte) error {
+	var amfs [][][]byte
+	var guamis [][]byte
+	err := appendEach(&amfs, value, func(item []byte) ([][]byte, error) { return members(item, "backupAmf", "guamiList") })
+	for _, amf := range amfs {
+		err = errors.Join(err, readFromName(r, amf[0]))
+		if amf[1] != nil {
+			err = errors.Join(err, appendEach(&guamis, amf[1], func(item []byte) ([]byte, error) { return item, nil }))
+		}
+	}
+	for _, guami := range guamis {
+		err = errors.Join(err, readGUAMI(r, guami))
+	}
+	return err
+}
+
 func readTokenSlices(r *Request, value []byte) error {
 	return appendEach(&r.TokenSlices, value, sliceOf)
 }
@@ -248,15 +361,15 @@ func readCapabilities(r *Request, value []byte) error {
 
 // readFromName reads a host name, or a serving network name such as "5G:mnc001.mcc001.3gppnetwork.org".
 func readFromName(r *Request, value []byte) error {
-	name, err := parseString(value)
+	name, err := textOf(value)
 	r.From.Networks = append(r.From.Networks, NetworkOf(strings.TrimPrefix(name, "5G:")))
 	return err
 }
 
 func readSender(r *Request, value []byte) error {
-	r.Sender, _ = parseString(value) // readFromName reports the error
-	if len(r.Sender) > 253 {
-		return errors.New("it is too long for a host name")
+	var err error
+	if r.Sender, err = parseString(value); err != nil || len(r.Sender) > 253 {
+		return errors.New("it is not a host name")
 	}
 	return readFromName(r, value)
 }

@@ -34,8 +34,8 @@ var (
 )
 
 // Filter returns the body of an answer or a callback without what it says about slices that are not linked. It also
-// removes load reports about slices from the header (3GPP TS 29.500 clauses 5.2.3.2.9 and 5.2.3.2.10). It fails if it
-// cannot read the body, or if the whole body is about such slices.
+// removes the profiles of functions that no operation reaches, and load reports about slices from the header (3GPP TS
+// 29.500 clauses 5.2.3.2.9 and 5.2.3.2.10). It fails if it cannot read the body, or if nothing of it is left.
 //
 // If a partner wrote the body as a home network, home has its networks. Filter then also removes the functions that
 // claim to be in any other, so that the visited NRF does not cache them.
@@ -117,6 +117,9 @@ func (f *filter) object(name string, object map[string]any) (_ any, keep bool) {
 		if !f.names(string(sst)) {
 			return nil, false
 		}
+	}
+	if nfType, ok := object["nfType"].(string); ok && !reachable(nfType) {
+		return nil, false
 	}
 	// A ChangeItem (3GPP TS 29.571 clause 5.2.4.8) has the new value of the member at the end of its path.
 	pointer, _ := object["path"].(string)

@@ -1,6 +1,7 @@
 package slicing
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -24,77 +25,86 @@ func (k Kind) N32c() bool { return k == Handshake || k == Teardown }
 // An operation is a request that a visited network may send to a home network. N32-c goes in both directions.
 type operation struct {
 	method string
-	path   string // "*" matches one segment
+	path   string // see matches for the wildcards
 	kind   Kind
-	// slice lists places, of which at least one must name a slice or a shared function. It is empty if the operation
-	// is about a subscriber, or takes its slice from its Resource.
-	slice string
+	schema
 }
 
 const (
 	sessionsPath        = "/nsmf-pdusession/v1/pdu-sessions"
 	authenticationsPath = "/nausf-auth/v1/ue-authentications"
+	subscriptionsPath   = "/nnrf-nfm/v1/subscriptions"
+	dataPath            = "/nudm-sdm/v2/{supi}"
+	registrationsPath   = "/nudm-uecm/v1/{supi}/registrations"
 	// delegatedSlice lists the places that must name the slice if an SCP is to discover the receiver.
 	delegatedSlice = "header.snssais header.target-nf-type"
 )
 
-// operations is derived from the OpenAPI files of 3GPP Release 18. Each row ends with the specification and its clause,
-// and with the places in which the answer names slices. fields.go has the optional places in requests.
+// operations is derived from the OpenAPI files of 3GPP Release 18. Each row ends with the specification and its clause.
 var operations = []operation{
-	{"POST", sessionsPath, Creation, "body.sNssai"},         // 29.502 5.2.2.7: sNssai, additionalSnssai
-	{"POST", sessionsPath + "/*/modify", Use, ""},           // 29.502 5.2.2.8
-	{"POST", sessionsPath + "/*/release", Release, ""},      // 29.502 5.2.2.9
-	{"POST", sessionsPath + "/*/transfer-mo-data", Use, ""}, // 29.502 5.2.2.12
-	{"POST", sessionsPath + "/*/retrieve", Use, ""},         // 29.502 5.2.2.14
+	{"POST", sessionsPath, Creation, createSession},                   // 29.502 5.2.2.7
+	{"POST", sessionsPath + "/*/modify", Use, modifySession},          // 29.502 5.2.2.8
+	{"POST", sessionsPath + "/*/release", Release, releaseSession},    // 29.502 5.2.2.9
+	{"POST", sessionsPath + "/*/transfer-mo-data", Use, transferData}, // 29.502 5.2.2.12
+	{"POST", sessionsPath + "/*/retrieve", Use, retrieveSession},      // 29.502 5.2.2.14
 
-	{"GET", "/nnrf-disc/v1/nf-instances", Ordinary, "query.snssais query.plmn-specific-snssai-list query.target-nf-type"}, // 29.510 5.3.2.2: NFProfile
-	{"POST", "/oauth2/token", Ordinary, "body.targetSnssaiList body.scope"},                                               // 29.510 5.4.2.2: the token's producerSnssaiList
-	{"POST", "/nnrf-nfm/v1/subscriptions", Creation, "body.subscrCond"},                                                   // 29.510 5.2.2.5: subscrCond; NFProfile in notifications
-	{"PATCH", "/nnrf-nfm/v1/subscriptions/*", Use, ""},                                                                    // 29.510 5.2.2.5: subscrCond
-	{"DELETE", "/nnrf-nfm/v1/subscriptions/*", Release, ""},                                                               // 29.510 5.2.2.7
+	{"GET", "/nnrf-disc/v1/nf-instances", Ordinary, discover}, // 29.510 5.3.2.2
+	{"POST", "/oauth2/token", Ordinary, requestToken},         // 29.510 5.4.2.2
+	{"POST", subscriptionsPath, Creation, subscribeAtNRF},     // 29.510 5.2.2.5
+	{"PATCH", subscriptionsPath + "/*", Use, schema{}},        // 29.510 5.2.2.5
+	{"DELETE", subscriptionsPath + "/*", Release, schema{}},   // 29.510 5.2.2.7
 
-	{"GET", "/nnssf-nsselection/v2/network-slice-information", Ordinary, "query.slice-info-request-for-pdu-session"}, // 29.531 5.2.2.2: allowedNssaiList
+	{"GET", "/nnssf-nsselection/v2/network-slice-information", Ordinary, selectSlice}, // 29.531 5.2.2.2
 
-	{"POST", authenticationsPath, Creation, ""},                             // 29.509 5.2.2.2
-	{"PUT", authenticationsPath + "/*/5g-aka-confirmation", Use, ""},        // 29.509 5.2.2.2
-	{"DELETE", authenticationsPath + "/*/5g-aka-confirmation", Release, ""}, // 29.509 5.2.2.2
-	{"POST", authenticationsPath + "/*/eap-session", Use, ""},               // 29.509 5.2.2.2
-	{"DELETE", authenticationsPath + "/*/eap-session", Release, ""},         // 29.509 5.2.2.2
+	{"POST", authenticationsPath, Creation, authenticate},                         // 29.509 5.2.2.2
+	{"PUT", authenticationsPath + "/*/5g-aka-confirmation", Use, confirmAKA},      // 29.509 5.2.2.2
+	{"DELETE", authenticationsPath + "/*/5g-aka-confirmation", Release, schema{}}, // 29.509 5.2.2.2
+	{"POST", authenticationsPath + "/*/eap-session", Use, continueEAP},            // 29.509 5.2.2.2
+	{"DELETE", authenticationsPath + "/*/eap-session", Release, schema{}},         // 29.509 5.2.2.2
 
-	{"GET", "/nudm-sdm/v2/*", Ordinary, ""},                                // 29.503 5.2.2.2: several of the following data sets
-	{"GET", "/nudm-sdm/v2/*/nssai", Ordinary, ""},                          // 29.503 5.2.2.2: singleNssais, keys of additionalSnssaiData
-	{"GET", "/nudm-sdm/v2/*/am-data", Ordinary, ""},                        // 29.503 5.2.2.2: nssai, sliceScope, keys of ladnServiceAreas
-	{"GET", "/nudm-sdm/v2/*/smf-select-data", Ordinary, ""},                // 29.503 5.2.2.2: keys of subscribedSnssaiInfos
-	{"GET", "/nudm-sdm/v2/*/ue-context-in-smf-data", Ordinary, ""},         // 29.503 5.2.2.2: singleNssai in pduSessions
-	{"GET", "/nudm-sdm/v2/*/sm-data", Ordinary, "query.single-nssai"},      // 29.503 5.2.2.2: singleNssai
-	{"GET", "/nudm-sdm/v2/*/sms-data", Ordinary, ""},                       // 29.503 5.2.2.2
-	{"GET", "/nudm-sdm/v2/*/sms-mng-data", Ordinary, ""},                   // 29.503 5.2.2.2
-	{"GET", "/nudm-sdm/v2/*/ue-context-in-smsf-data", Ordinary, ""},        // 29.503 5.2.2.2
-	{"POST", "/nudm-sdm/v2/*/sdm-subscriptions", Creation, ""},             // 29.503 5.2.2.3: report; changes in notifications
-	{"DELETE", "/nudm-sdm/v2/*/sdm-subscriptions/*", Release, ""},          // 29.503 5.2.2.4
-	{"PATCH", "/nudm-sdm/v2/*/sdm-subscriptions/*", Use, ""},               // 29.503 5.2.2.7: report
-	{"PUT", "/nudm-sdm/v2/*/am-data/sor-ack", Ordinary, ""},                // 29.503 5.2.2.6
-	{"PUT", "/nudm-sdm/v2/*/am-data/upu-ack", Ordinary, ""},                // 29.503 5.2.2.6
-	{"PUT", "/nudm-sdm/v2/*/am-data/subscribed-snssais-ack", Ordinary, ""}, // 29.503 5.2.2.6
+	{"GET", dataPath, Ordinary, getDataSets},                                     // 29.503 5.2.2.2
+	{"GET", dataPath + "/nssai", Ordinary, getData},                              // 29.503 5.2.2.2
+	{"GET", dataPath + "/am-data", Ordinary, getData},                            // 29.503 5.2.2.2
+	{"GET", dataPath + "/smf-select-data", Ordinary, getData},                    // 29.503 5.2.2.2
+	{"GET", dataPath + "/ue-context-in-smf-data", Ordinary, getData},             // 29.503 5.2.2.2
+	{"GET", dataPath + "/sm-data", Ordinary, getSessionData},                     // 29.503 5.2.2.2
+	{"GET", dataPath + "/sms-data", Ordinary, getData},                           // 29.503 5.2.2.2
+	{"GET", dataPath + "/sms-mng-data", Ordinary, getData},                       // 29.503 5.2.2.2
+	{"GET", dataPath + "/ue-context-in-smsf-data", Ordinary, getData},            // 29.503 5.2.2.2
+	{"POST", dataPath + "/sdm-subscriptions", Creation, subscribeAtUDM},          // 29.503 5.2.2.3
+	{"DELETE", dataPath + "/sdm-subscriptions/*", Release, schema{}},             // 29.503 5.2.2.4
+	{"PATCH", dataPath + "/sdm-subscriptions/*", Use, modifyAtUDM},               // 29.503 5.2.2.7
+	{"PUT", dataPath + "/am-data/sor-ack", Ordinary, acknowledge},                // 29.503 5.2.2.6
+	{"PUT", dataPath + "/am-data/upu-ack", Ordinary, acknowledge},                // 29.503 5.2.2.6
+	{"PUT", dataPath + "/am-data/subscribed-snssais-ack", Ordinary, acknowledge}, // 29.503 5.2.2.6
 
-	{"PUT", "/nudm-uecm/v1/*/registrations/amf-3gpp-access", Creation, ""},                     // 29.503 5.3.2.2
-	{"PUT", "/nudm-uecm/v1/*/registrations/amf-non-3gpp-access", Creation, ""},                 // 29.503 5.3.2.2
-	{"PUT", "/nudm-uecm/v1/*/registrations/smsf-3gpp-access", Creation, ""},                    // 29.503 5.3.2.2
-	{"PUT", "/nudm-uecm/v1/*/registrations/smf-registrations/*", Creation, "body.singleNssai"}, // 29.503 5.3.2.2: singleNssai
-	{"PATCH", "/nudm-uecm/v1/*/registrations/amf-3gpp-access", Use, ""},                        // 29.503 5.3.2.6
-	{"PATCH", "/nudm-uecm/v1/*/registrations/amf-non-3gpp-access", Use, ""},                    // 29.503 5.3.2.6
-	{"DELETE", "/nudm-uecm/v1/*/registrations/smsf-3gpp-access", Release, ""},                  // 29.503 5.3.2.4
-	{"DELETE", "/nudm-uecm/v1/*/registrations/smf-registrations/*", Release, ""},               // 29.503 5.3.2.4
+	{"PUT", registrationsPath + "/amf-3gpp-access", Creation, registerAMF},                 // 29.503 5.3.2.2
+	{"PUT", registrationsPath + "/amf-non-3gpp-access", Creation, registerAMF},             // 29.503 5.3.2.2
+	{"PUT", registrationsPath + "/smsf-3gpp-access", Creation, registerSMSF},               // 29.503 5.3.2.2
+	{"PUT", registrationsPath + "/smf-registrations/{session}", Creation, registerSMF},     // 29.503 5.3.2.2
+	{"PATCH", registrationsPath + "/amf-3gpp-access", Use, modifyAMF},                      // 29.503 5.3.2.6
+	{"PATCH", registrationsPath + "/amf-non-3gpp-access", Use, modifyAMF},                  // 29.503 5.3.2.6
+	{"DELETE", registrationsPath + "/smsf-3gpp-access", Release, deregisterSMSF},           // 29.503 5.3.2.4
+	{"DELETE", registrationsPath + "/smf-registrations/{session}", Release, deregisterSMF}, // 29.503 5.3.2.4
 
-	{"POST", "/n32c-handshake/v1/exchange-capability", Handshake, ""}, // 29.573 5.2.2
-	{"POST", "/n32c-handshake/v1/exchange-params", Handshake, ""},     // 29.573 5.2.3
-	{"POST", "/n32c-handshake/v1/n32f-terminate", Handshake, ""},      // 29.573 5.2.4
-	{"POST", "/n32c-handshake/v1/n32f-error", Handshake, ""},          // 29.573 5.2.5
+	{"POST", "/n32c-handshake/v1/exchange-capability", Handshake, exchangeCapability}, // 29.573 5.2.2
+	{"POST", "/n32c-handshake/v1/exchange-params", Handshake, exchangeParameters},     // 29.573 5.2.3
+	{"POST", "/n32c-handshake/v1/n32f-terminate", Handshake, terminateN32f},           // 29.573 5.2.4
+	{"POST", "/n32c-handshake/v1/n32f-error", Handshake, reportN32fError},             // 29.573 5.2.5
 }
+
+// dataSets maps the names in dataset-names to the paths of the same data (3GPP TS 29.503 clause 6.1.6.3.3).
+var dataSets = map[string]string{"AM": "am-data", "SMF_SEL": "smf-select-data", "UEC_SMF": "ue-context-in-smf-data",
+	"UEC_SMSF": "ue-context-in-smsf-data", "SM": "sm-data", "SMS_SUB": "sms-data", "SMS_MNG": "sms-mng-data"}
 
 // shared lists the NF types and services that a visited network needs before a subscriber has chosen a slice. It may
 // discover them, subscribe to them and get tokens for them without naming one.
 var shared = []string{"AUSF", "UDM", "NSSF", "NRF", "nausf-auth", "nudm-sdm", "nudm-uecm", "nnssf-nsselection", "nnrf-disc", "nnrf-nfm"}
+
+// reachable reports whether an operation goes to an NF type or a service. A partner learns of no other.
+func reachable(name string) bool {
+	return name == "SMF" || name == "nsmf-pdusession" || slices.Contains(shared, name)
+}
 
 // operationOf returns the operation of a request. Its kind is Unknown if the table has none.
 func operationOf(method, path string) operation {
@@ -106,15 +116,36 @@ func operationOf(method, path string) operation {
 	return operation{}
 }
 
+// The forms of path segments (3GPP TS 29.571 clauses 5.3.2 and 5.4.2). The specification lets any text be a SUPI, but a UDM
+// has other resources at that place, such as shared-data.
+var (
+	supiForm    = regexp.MustCompile(`^(imsi-[0-9]{5,15}|(nai|gci|gli)-[A-Za-z0-9@._!=+-]+)$`)
+	sessionForm = regexp.MustCompile(`^(0|[1-9][0-9]{0,2})$`)
+)
+
+// matches compares a path with a pattern. The segment "*" matches any, so it is only for a resource that needs a record.
 func matches(pattern, path string) bool {
 	for pattern != "" && path != "" {
 		var want, got string
 		want, pattern, _ = strings.Cut(pattern, "/")
-		if got, path, _ = strings.Cut(path, "/"); got != want && want != "*" {
+		got, path, _ = strings.Cut(path, "/")
+		if !matchesSegment(want, got) {
 			return false
 		}
 	}
 	return pattern == path
+}
+
+func matchesSegment(pattern, segment string) bool {
+	switch pattern {
+	case "*":
+		return true
+	case "{supi}":
+		return supiForm.MatchString(segment)
+	case "{session}":
+		return sessionForm.MatchString(segment)
+	}
+	return segment == pattern
 }
 
 // namesAPI reports whether a segment of a path is the name of an API in the table.

@@ -57,6 +57,8 @@ type Request struct {
 	attributed   []string // the places that name a slice or a shared function, such as "body.sNssai"
 	shared       int      // how often it names only shared functions
 	unsupported  string   // a place that selects slices in a way that the gate cannot follow
+	unlisted     string   // something that the operation does not allow; it does not count in a callback
+	hasRequired  bool     // it has what the operation's schema requires
 	delegated    bool     // it has discovery headers and no target
 	releasing    bool     // its requestIndication asks for the release of a PDU session, and it asks for nothing else
 	released     bool     // its statusInfo says that a PDU session has ended
@@ -188,6 +190,9 @@ func (r *Request) parseDiscovery(h http.Header) error {
 		if all := name + "=" + strings.Join(values, ","); strings.Contains(all, "&") || !cleanQuery(all) {
 			return errors.New("a header for delegated discovery has a separator of queries")
 		}
+		if !discover.query[fold(name)] {
+			r.unlisted = fmt.Sprintf("the header %.60q", header)
+		}
 		f, known := formFields[fold(name)]
 		if !known {
 			continue
@@ -198,7 +203,11 @@ func (r *Request) parseDiscovery(h http.Header) error {
 		}
 		parameters = append(parameters, element{f.name, []byte(value)})
 	}
-	return r.take("header", formFields, parameters)
+	err := r.take("header", formFields, parameters)
+	if !r.delegated {
+		r.unlisted = "" // RemoveRouting removes the headers.
+	}
+	return err
 }
 
 // parseToken reads the claims of an access token (3GPP TS 29.510 clause 6.3.5.2.4). The producer checks its signature.
@@ -233,6 +242,7 @@ func (r *Request) parseForm(place, text string) error {
 		if strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("[&=%", r) }) {
 			return errors.New("a parameter's name has an unusual character")
 		}
+		r.admit(place, name)
 		f, known := formFields[fold(name)]
 		if !known {
 			continue
@@ -266,7 +276,11 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 		return err
 	case !startsWith(document, '{'):
 		return r.parsePatch(members)
-	case r.Kind == Handshake:
+	}
+	for _, m := range members {
+		r.admit("body", m.name)
+	}
+	if r.Kind == Handshake {
 		return r.take("body", handshakeFields, members)
 	}
 	err = r.take("body", bodyFields, members)
@@ -276,6 +290,9 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 
 // parsePatch reads a JSON Patch. It may only prolong a subscription (3GPP TS 29.510 clause 5.2.2.5.6).
 func (r *Request) parsePatch(items []element) error {
+	if r.operation.path != subscriptionsPath+"/*" {
+		r.unsupported = "a body that is not a JSON object"
+	}
 	for _, item := range items {
 		if values, err := members(item.value, "op", "path", "value"); err != nil || string(values[1]) != `"/validityTime"` {
 			r.unsupported = "a patch of anything but /validityTime"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
@@ -101,17 +102,10 @@ func (r *Request) closing() bool {
 		r.releasing && r.Resource != nil && r.Resource.Session && strings.HasSuffix(r.Path, "/modify")
 }
 
-// RemoveRouting removes the headers by which the sender could have an SCP or a producer act on something else than
-// the gate has checked, and the one that asks for a compressed answer.
+// RemoveRouting removes all headers but those that are known not to change what the receiver acts on.
 func (r *Request) RemoveRouting(h http.Header) {
-	for name := range h {
-		switch name {
-		case "3gpp-Sbi-Routing-Binding", "3gpp-Sbi-Nrf-Uri", "X-Http-Method-Override", "Accept-Encoding":
-			delete(h, name)
-		default:
-			if strings.HasPrefix(name, headerDiscovery) && (!r.delegated || r.Resource != nil) {
-				delete(h, name)
-			}
-		}
-	}
+	discovers := r.delegated && r.Resource == nil
+	maps.DeleteFunc(h, func(name string, _ []string) bool {
+		return !passedHeaders[name] && !(discovers && strings.HasPrefix(name, headerDiscovery))
+	})
 }
