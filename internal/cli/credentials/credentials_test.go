@@ -190,12 +190,12 @@ func testOutage(g *gate) {
 	}
 }
 
-// testPeer checks both directions with npm's @sd-jwt/sd-jwt-vc, and issuance with @openid4vc/openid4vci.
+// testPeer checks both directions with npm's @sd-jwt/sd-jwt-vc, and issuance with two wallet libraries.
 // It needs a status list without revocations.
 func testPeer(g *gate) {
 	node := testtier.Peer(g.t, "node")
-	if _, err := os.Stat("testdata/peer/node_modules/@openid4vc/openid4vci"); err != nil {
-		testtier.Missing(g.t, "npm's @openid4vc/openid4vci")
+	if _, err := os.Stat("testdata/peer/node_modules/@sphereon/oid4vci-client"); err != nil {
+		testtier.Missing(g.t, "npm's @sphereon/oid4vci-client")
 	}
 	type object = map[string]any
 	peer := func(ok bool, want, command string, arguments object) string {
