@@ -48,7 +48,7 @@ type Config struct {
 	URL string
 	// StatusOrigin serves the Issuer at StatusPath. The default is URL.
 	StatusOrigin string
-	Name         string // the operator's name, as wallets show it
+	Name         func() string // returns the operator's name, as wallets show it; may be nil
 	// ValidityDays is the lifetime of a credential from the start of the UTC day of issue. It is 1 to 366, or 0 for
 	// DefaultValidityDays.
 	ValidityDays int
@@ -80,6 +80,9 @@ func NewIssuer(cfg Config) (*Issuer, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Name == nil {
+		cfg.Name = func() string { return cfg.Ledger.Operator() }
 	}
 	switch {
 	case cfg.ValidityDays < 1 || cfg.ValidityDays > 366:

@@ -71,12 +71,12 @@ func (i *Issuer) metadata() object {
 	algorithms := []jose.SignatureAlgorithm{jose.ES256}
 	return object{"credential_issuer": i.cfg.URL, "authorization_servers": []string{i.cfg.URL + walletPath},
 		"credential_endpoint": i.cfg.URL + walletPath + "/credential", "nonce_endpoint": i.cfg.URL + walletPath + "/nonce",
-		"batch_credential_issuance": object{"batch_size": walletBatch}, "display": []object{{"name": i.cfg.Name}},
+		"batch_credential_issuance": object{"batch_size": walletBatch}, "display": []object{{"name": i.cfg.Name()}},
 		"credential_configurations_supported": object{configurationID: object{"format": credentialJWT, "vct": Type,
 			"cryptographic_binding_methods_supported": []string{"jwk"}, "credential_signing_alg_values_supported": algorithms,
 			"proof_types_supported": object{"jwt": object{"proof_signing_alg_values_supported": algorithms}},
 			"credential_metadata": object{"claims": claims,
-				"display": []object{{"name": i.cfg.Name + " subscriber", "locale": "en"}, {"name": i.cfg.Name + " 用户凭证", "locale": "zh"}}}}}}
+				"display": []object{{"name": i.cfg.Name() + " subscriber", "locale": "en"}, {"name": i.cfg.Name() + " 用户凭证", "locale": "zh"}}}}}}
 }
 
 // An endpoint answers with JSON. Its error is an *oauthError if the client is at fault.

@@ -112,7 +112,8 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 	}
 	token := cookie(r, p.siteCookie(departureCookie))
 	if m, err := p.moveIn(departureCookie, token); err == nil {
-		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: m.Operator, Token: token, NoPasskey: !a.person.HasPasskey()})
+		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: p.displayName(m.Operator),
+			Token: token, NoPasskey: !a.person.HasPasskey()})
 		return nil
 	}
 	page := pages.Account{Phone: a.person.Phone, ReadOnly: a.key.CoolingOff(p.cfg.Now()), Passkeys: p.passkeys != nil,

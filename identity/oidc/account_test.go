@@ -208,7 +208,7 @@ func confirmMove(t *testing.T, link *PasskeyLink, old, next *authenticator) *tab
 	b := newTab().open(page)
 	b.stopAt = portInPath + "/return"
 	b.follow(t, next.ceremony(b, page, object{"link": token})).submit("start", "method", "passkey").signWith(t, old)
-	b.shows(t, http.StatusOK, "Move to op-two?")
+	b.shows(t, http.StatusOK, "Move to Operator Two?")
 	return b.submit("port", "move", moveToken.FindStringSubmatch(b.body)[1]).signWith(t, old)
 }
 

@@ -66,8 +66,8 @@ func newMatchingCode() string {
 // app returns the app of a session. Every page and every request to a phone takes its app from here.
 func (p *Provider) app(s *session) (*apps.App, error) {
 	if s.Ask.ClientID == accountClient {
-		name := p.cfg.Ledger.Operator()
-		return &apps.App{ID: accountClient, Name: name, Origin: p.cfg.Issuer, Operator: name}, nil
+		self := p.cfg.Ledger.Operator()
+		return &apps.App{ID: accountClient, Name: p.Name(), Origin: p.cfg.Issuer, Operator: self}, nil
 	}
 	return p.provedApp(s.Ask.ClientID)
 }

@@ -176,7 +176,7 @@ func TestPagesInChromium(t *testing.T) {
 	c.click(".chip")
 	c.read("main:not(:has(.chip)) #phone", "id")
 	c.enter(bobNumber)
-	c.look("zh-6-other-operator", "#code", "op-two")
+	c.look("zh-6-other-operator", "#code", "Operator Two")
 	c.approve(bob)
 	has(t, shop.claims(finish()), "acr", ACRCard)
 

@@ -49,6 +49,8 @@ type Operator struct {
 type Directory interface {
 	// Operators returns all providers from verified local state, in order of name.
 	Operators() ([]Operator, error)
+	// LegalName returns the name under which the members registered an operator, or "" if that is not known.
+	LegalName(operator string) string
 	// Sync updates that state and publishes this operator's own entry. It writes nothing if the entry is current.
 	Sync(ctx context.Context, self Operator) error
 }

@@ -81,6 +81,10 @@ func (w *world) Operators() ([]Operator, error) {
 	return slices.Collect(maps.Values(w.published)), nil
 }
 
+func (w *world) LegalName(operator string) string {
+	return map[string]string{"op-one": "Operator One", "op-two": "Operator Two"}[operator]
+}
+
 func (w *world) Sync(_ context.Context, self Operator) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -72,7 +72,7 @@ type Config struct {
 	Directory Directory
 	Phones    Phones
 
-	// Brand is how the pages present the operator. The default name is the operator's short name.
+	// Brand is how the pages present the operator. The default name is its legal name on the ledger.
 	Brand pages.Brand
 
 	// MaxUnapproved is how many logins one client address may begin within ten minutes without an approval. The default
@@ -134,7 +134,6 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	cfg.Brand.Name = cmp.Or(cfg.Brand.Name, cfg.Ledger.Operator())
 	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https", prompts: newPrompts(),
 		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
@@ -151,10 +150,12 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if err := p.loadKeys(ctx); err != nil {
 		return nil, fmt.Errorf("loading the token keys: %w", err)
 	}
-	if p.pages, err = pages.New(cfg.Brand); err != nil {
+	brand := cfg.Brand
+	brand.Name = p.Name()
+	if p.pages, err = pages.New(brand); err != nil {
 		return nil, err
 	}
-	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, cfg.Brand.Name); err != nil {
+	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, brand.Name); err != nil {
 		return nil, err
 	}
 	if p.protocol, err = newProtocol(p); err != nil {
@@ -200,7 +201,15 @@ func (p *Provider) routes() *http.ServeMux {
 }
 
 // Name returns the operator's name as people see it.
-func (p *Provider) Name() string { return p.cfg.Brand.Name }
+func (p *Provider) Name() string {
+	return cmp.Or(p.cfg.Brand.Name, p.displayName(p.cfg.Ledger.Operator()))
+}
+
+// displayName returns the name under which people see an operator. It comes from the members' vote and not from the
+// operator's brand, so that no operator can pose as another.
+func (p *Provider) displayName(operator string) string {
+	return cmp.Or(p.cfg.Directory.LegalName(operator), operator)
+}
 
 // ServeWallets adds an issuer's routes, and offers its credentials on the account page. Call it before the first request.
 func (p *Provider) ServeWallets(issuer *credential.Issuer) {
@@ -270,7 +279,8 @@ func (p *Provider) Maintain(ctx context.Context) error {
 			return fmt.Errorf("deleting expired logins: %w", err)
 		}
 	}
-	return p.publishKeys(ctx)
+	err := p.publishKeys(ctx) // This also reads the operators' names.
+	return cmp.Or(err, p.pages.Rename(p.Name()))
 }
 
 // originOf returns the origin of a URL, or "" unless it is https or on the local machine.

@@ -216,6 +216,7 @@ func (p *Provider) creationOptions(ctx context.Context, who *person.Person) (*wi
 	if err != nil {
 		return nil, err
 	}
+	creation.Response.RelyingParty.Name = p.Name() // It may not have been known at the start.
 	return &creation.Response, nil
 }
 

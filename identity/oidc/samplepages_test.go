@@ -34,7 +34,9 @@ func samplePages() map[string]pages.Page {
 		{ID: "0f1e2d3c4b", Kind: "passkey", AddedAt: day, CoolingOffUntil: day}}
 	offer := "openid-credential-offer://?credential_offer=" + strings.Repeat("%7B%22x", 45)
 	samples := map[string]pages.Page{
-		"sign-in":         pages.SignIn{Login: app, ByPhone: true, ByQR: true, ByLink: true, CountryCode: "86", Operators: []string{"op-two", "op-three"}},
+		"sign-in": pages.SignIn{Login: app, ByPhone: true, ByQR: true, ByLink: true, CountryCode: "86",
+			Operators: []pages.Operator{{ID: "op-two", Name: "Operator Two"},
+				{ID: "op-three", Name: "The Third Mobile Communications Group Company, Limited"}}},
 		"sign-in-problem": pages.SignIn{Login: native, ByPhone: true, Phone: "138", Problem: "bad-number", WantsPasskey: true},
 		"sign-in-ready":   pages.SignIn{Login: own, ByLink: true, Ready: true},
 		"setup":           pages.SignIn{Login: app, Setup: true, ByPhone: true, ByLink: true},
@@ -54,7 +56,8 @@ func samplePages() map[string]pages.Page {
 			SignIns:  []pages.SignInRecord{{Time: day, Means: "passkey"}, {Time: day, Origin: origin, Means: "card", Refused: true}},
 			Browsers: []pages.Browser{{KeyKind: "card", SignedIn: day, Origins: []string{origin}, Current: true}},
 			Apps: []pages.App{{Name: "Demo shop", Origin: origin,
-				Consents: []pages.GrantedConsent{{Purpose: asking.Summary.Purpose, Claims: []string{"name", "phone_number"}, From: day, Until: day}}}}},
+				Consents: []pages.GrantedConsent{{Purpose: asking.Summary.Purpose,
+					Claims: []string{"name", "phone_number"}, From: day, Until: day}}}}},
 		"account-limited": pages.Account{Phone: aliceNumber, ReadOnly: true, Keys: keys[2:]},
 		"lost":            pages.Lost{SignedIn: true, Keys: keys},
 		"lost-signed-out": pages.Lost{},

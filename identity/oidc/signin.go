@@ -131,8 +131,8 @@ func (p *Provider) frame(s *session) (pages.Login, error) {
 		return pages.Login{}, err
 	}
 	return pages.Login{Path: signInPath(s.id), AppName: app.Name, AppOrigin: app.Origin, Account: app.ID == accountClient,
-		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey), Unverified: s.Ask.Unverified,
-		Summary: p.requestFor(s, app).Summary()}, nil
+		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey),
+		Unverified: s.Ask.Unverified, Summary: p.requestFor(s, app).Summary()}, nil
 }
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
@@ -192,7 +192,7 @@ func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *sessio
 	if s.Flow == flowCode {
 		others, _ := p.others() // The operator's own subscribers can sign in without the list.
 		for _, o := range others {
-			page.Operators = append(page.Operators, o.Name)
+			page.Operators = append(page.Operators, pages.Operator{ID: o.Name, Name: p.displayName(o.Name)})
 		}
 	}
 	p.pages.Render(w, r, status, page)

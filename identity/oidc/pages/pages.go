@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/verify/login"
@@ -45,9 +46,9 @@ type Login struct {
 // SignIn offers the ways to sign in.
 type SignIn struct {
 	Login
-	Phone     string   // fills the field
-	Problem   string   // "bad-number", "flood" (too many requests for the number), "address-flood" or empty
-	Operators []string // names of the operators to which a visiting subscriber can switch
+	Phone     string     // fills the field
+	Problem   string     // "bad-number", "flood" (too many requests for the number), "address-flood" or empty
+	Operators []Operator // to which a visiting subscriber can switch
 
 	CountryCode string // of national numbers, or empty
 
@@ -55,6 +56,12 @@ type SignIn struct {
 	ByPhone, ByQR, ByLink bool // the operator has set the method up, and the app accepts it
 	Setup                 bool // show the form that asks for an onboarding link
 	Ready                 bool // the person has just created a passkey
+}
+
+// An Operator is a choice on the sign-in page.
+type Operator struct {
+	ID   string // the short name, for the link
+	Name string // as people see it
 }
 
 // Consent shows the summary of a request, and lets the person decline claims.
@@ -225,8 +232,14 @@ func Assets() http.Handler {
 
 // A Renderer renders the pages of one operator.
 type Renderer struct {
+	current atomic.Pointer[edition]
+	logo    logo
+}
+
+// An edition is the templates with one brand filled in.
+type edition struct {
+	brand     Brand
 	templates map[string]*template.Template // by language
-	logo      logo
 }
 
 // New returns a renderer that shows an operator's brand.
@@ -235,7 +248,31 @@ func New(brand Brand) (*Renderer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Renderer{templates: map[string]*template.Template{}, logo: logo}
+	e, err := newEdition(brand)
+	if err != nil {
+		return nil, err
+	}
+	r := &Renderer{logo: logo}
+	r.current.Store(e)
+	return r, nil
+}
+
+// Rename changes the operator's name on all later pages. It is safe to call while pages are rendered.
+func (p *Renderer) Rename(name string) error {
+	brand := p.current.Load().brand
+	if brand.Name == name {
+		return nil
+	}
+	brand.Name = name
+	e, err := newEdition(brand)
+	if err == nil {
+		p.current.Store(e)
+	}
+	return err
+}
+
+func newEdition(brand Brand) (*edition, error) {
+	e := &edition{brand: brand, templates: map[string]*template.Template{}}
 	for _, language := range Languages() {
 		texts, err := readTexts(language)
 		if err != nil {
@@ -245,7 +282,7 @@ func New(brand Brand) (*Renderer, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.templates[language], err = template.New("").Funcs(template.FuncMap{
+		e.templates[language], err = template.New("").Funcs(template.FuncMap{
 			"operator": func() string { return brand.Name },
 			"brand":    func() Brand { return brand },
 			"language": func() string { return language },
@@ -260,7 +297,7 @@ func New(brand Brand) (*Renderer, error) {
 			return nil, fmt.Errorf("parsing the pages: %w", err)
 		}
 	}
-	return r, nil
+	return e, nil
 }
 
 // texts maps names to format strings in one language.
@@ -335,7 +372,7 @@ func (*Renderer) Language(r *http.Request) string {
 func (p *Renderer) Render(w http.ResponseWriter, r *http.Request, status int, page Page) {
 	language := p.Language(r)
 	var body bytes.Buffer
-	if err := p.templates[language].ExecuteTemplate(&body, page.template(), page); err != nil {
+	if err := p.current.Load().templates[language].ExecuteTemplate(&body, page.template(), page); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}

@@ -41,7 +41,7 @@ func newApprove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "approve --card CARD [--yes] [--code CODE] [--decline CLAIM]... [--scan LINK]",
 		Short: "Approve the newest login request with the key on a card",
-		Long: `Fetch the newest login request for the card's owner, show everything that the card will sign, and ask before
+		Long: `Fetch the newest login request for the card's owner, show all of its terms, and ask before
 signing. With --yes the command asks nothing, not even for the matching code, so use it only in tests.`,
 		Example: "  quorate sim approve --card alice.card --yes --decline name",
 	}

@@ -53,10 +53,10 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 			return err
 		}
 		cfg := credential.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
-			URL: env.URL, StatusOrigin: env.HTTPURL, Name: env.Organisation.Name,
+			URL: env.URL, StatusOrigin: env.HTTPURL,
 			ValidityDays: s.ValidityDays, ListSize: s.ListSize, Trail: env.Trail, Logger: env.Logger, Now: env.Now}
 		if login.Provider != nil { // Unlike the service's other listeners, it has a certificate that phones trust.
-			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name()
+			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name
 		}
 		issuer, err := credential.NewIssuer(cfg)
 		if err != nil {

@@ -33,6 +33,8 @@ type directory struct {
 	names atomic.Pointer[[]string] // of the active operators, sorted; nil before the first Sync
 	ready atomic.Bool              // whether a Sync has succeeded
 
+	legalNames atomic.Pointer[map[string]string] // by short name; nil before the first Sync
+
 	decoded sync.Map // from an operator's name to its latest *decoded
 }
 
@@ -67,6 +69,14 @@ func (d *directory) Operators() (list []oidc.Operator, err error) {
 		}
 	}
 	return list, nil
+}
+
+// LegalName implements oidc.Directory.
+func (d *directory) LegalName(operator string) string {
+	if names := d.legalNames.Load(); names != nil {
+		return (*names)[operator]
+	}
+	return ""
 }
 
 // A decoded is an operator with the ledger value that describes it.
@@ -105,11 +115,12 @@ func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
 	if err := d.ledger.Refresh(ctx); err != nil {
 		return err
 	}
-	names, err := registry.ActiveOperators(ctx, d.caller.Client)
+	legalNames, err := registry.LegalNames(ctx, d.caller.Client)
 	if err != nil {
 		return err
 	}
-	d.names.Store(&names)
+	d.legalNames.Store(&legalNames)
+	d.names.Store(new(slices.Sorted(maps.Keys(legalNames))))
 
 	err = d.publish(ctx, self)
 	if code, _ := reason.CodeOf(err); code == reason.UnknownContract {
