@@ -14,6 +14,7 @@ const (
 	HomeUnavailable   Code = 869
 	AddressFlood      Code = 875
 	AppUnproved       Code = 876
+	NotAdmitted       Code = 879
 )
 
 // Refusals of an app's OAuth requests. They accompany the standard's error.
@@ -48,5 +49,6 @@ var logins = []Reason{
 	{LoginDenied, "login-denied", "The person did not approve the login."},
 	{LoginTooWeak, "login-too-weak", "The login does not have the authentication level (acr) that the app demands."},
 	{BadLogout, "bad-logout", "The logout request has an invalid ID token or an unregistered post-logout redirect URI."},
+	{NotAdmitted, "not-admitted", "The app does not admit the person's operator, or requires a group that they lack."},
 	{AppUnproved, "app-unproved", "The app's site does not list the app in /.well-known/quorate-app."},
 }

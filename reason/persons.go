@@ -23,6 +23,7 @@ const (
 	PersonChanged    Code = 839
 	PseudonymExists  Code = 840
 	UnknownApp       Code = 841
+	BadGroup         Code = 849
 
 	RegistryStale     Code = 850
 	WithdrawalPending Code = 851
@@ -49,6 +50,7 @@ var persons = []Reason{
 	{PersonChanged, "person-changed", "Another request changed the person at the same time. Try again."},
 	{PseudonymExists, "pseudonym-exists", "The person has another pseudonym in this contract. Withdraw it first."},
 	{UnknownApp, "unknown-app", "No app with this id is registered on the ledger."},
+	{BadGroup, "bad-group", "A group's name is malformed, or a person would be in too many groups."},
 	{RegistryStale, "registry-stale", "The service's verified copy of the ledger is too old, because no node is reachable."},
 	{WithdrawalPending, "withdrawal-pending", "The change is in effect at the operator but not yet on the ledger. The service keeps retrying."},
 }

@@ -10,6 +10,11 @@ load("lib.star", "require_submitter")
 
 BAD_KEY = 1
 
+def count_ranges(holder, change):
+    """Keeps the number of an organisation's ranges, so that one read tells whether it has any."""
+    if holder:
+        state.put("count/" + holder, (state.get("count/" + holder) or 0) + change or None)
+
 def record(prefix, holder):
     """Records that an organisation holds a prefix, if it does. Otherwise it deletes the prefix's record if that is outdated."""
     require_submitter("identity")
@@ -19,6 +24,8 @@ def record(prefix, holder):
     new = holder if pki.owns(holder, "e164", prefix) else None
     if new != old:
         state.put("range/" + prefix, new)
+        count_ranges(old, -1)
+        count_ranges(new, 1)
 
 command(record, prefix = str, holder = str)
 

@@ -25,6 +25,7 @@ const (
 	Contract    = "numbers"
 	RangePrefix = "range/"
 	keyPrefix   = "key/"
+	countPrefix = "count/"
 )
 
 // Source is the contract's Starlark source.
@@ -72,6 +73,12 @@ func (s *Service) holderOf(prefix string) (string, error) {
 	return get[string](s.cfg.Ledger, RangePrefix+prefix)
 }
 
+// HoldsRange reports whether the members have granted an operator any range. It sends no request.
+func (s *Service) HoldsRange(operator string) (bool, error) {
+	count, err := get[int64](s.cfg.Ledger, countPrefix+operator)
+	return count > 0, err
+}
+
 // RecordRanges brings the contract's copy of the ranges up to date. The list comes from a node and is only a hint,
 // because the contract checks every change.
 func (s *Service) RecordRanges(ctx context.Context, namespaces []client.Namespace, organisations []client.Organisation) error {
@@ -91,7 +98,7 @@ func (s *Service) RecordRanges(ctx context.Context, namespaces []client.Namespac
 		if recorded, err := s.holderOf(prefix); err != nil {
 			return err
 		} else if recorded != holder {
-			calls = append(calls, registry.Call{Contract: Contract, Command: "record", Work: 2 * registry.DefaultWork,
+			calls = append(calls, registry.Call{Contract: Contract, Command: "record", Work: 4 * registry.DefaultWork,
 				Arguments: map[string]any{"prefix": prefix, "holder": holder}})
 		}
 	}

@@ -269,7 +269,11 @@ func (pr *protocol) authenticate(_ http.ResponseWriter, r *http.Request, as *goi
 
 // finish sends the browser of an approved or denied session to the app. The caller has checked the browser.
 func (p *Provider) finish(w http.ResponseWriter, r *http.Request, s *session) error {
-	if err := p.checkRedirect(r.Context(), s.Ask); err != nil {
+	app, err := p.checkRedirect(r.Context(), s.Ask)
+	if err == nil {
+		err = p.denyUnlessAdmitted(r.Context(), s, app)
+	}
+	if err != nil {
 		return err
 	}
 	if s.State != stateApproved {
@@ -283,13 +287,13 @@ func (p *Provider) finish(w http.ResponseWriter, r *http.Request, s *session) er
 	return err
 }
 
-// checkRedirect checks that an app has not given up its redirect URI since a login began.
-func (p *Provider) checkRedirect(ctx context.Context, a ask) error {
+// checkRedirect returns the app of a request, unless it has given up the redirect URI since the login began.
+func (p *Provider) checkRedirect(ctx context.Context, a ask) (*clientRecord, error) {
 	app, err := p.client(ctx, a.ClientID)
 	if err == nil && !redirectsTo(app.Kind, app.RedirectURIs, a.RedirectURI) {
-		return reason.New(reason.BadOAuthRequest, "the redirect URI is no longer registered")
+		return nil, reason.New(reason.BadOAuthRequest, "the redirect URI is no longer registered")
 	}
-	return err
+	return app, err
 }
 
 // respond delivers an authorization response in the request's response mode. The redirect URI must have been checked.

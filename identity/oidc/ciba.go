@@ -44,7 +44,11 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
 	}
 	who, err := pr.cfg.Persons.ByPhone(ctx, number)
-	if is(err, reason.UnknownPerson, reason.RecordMismatch) || err == nil && who.Status != login.Active {
+	if err == nil {
+		err = pr.admit(ctx, x.app, who.DID, nil)
+	}
+	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.NotAdmitted) ||
+		err == nil && who.Status != login.Active {
 		return errUnknownUser()
 	}
 	if err != nil {

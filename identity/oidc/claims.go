@@ -55,6 +55,7 @@ var choices = []choice{
 	{"profile", "gender", nil},
 	{"email", "email", []string{"email_verified"}},
 	{"address", "address", nil},
+	{scopeGroups, person.GroupsClaim, nil},
 	{phone.ProofClaim, phone.ProofClaim, nil},
 }
 
@@ -131,6 +132,9 @@ func pick(attributes map[string]any, released []string) map[string]any {
 			}
 		}
 	}
+	if picked["email"] == nil {
+		delete(picked, "email_verified")
+	}
 	if text, ok := picked["address"].(string); ok { // OpenID Connect Core, section 5.1.1, requires an object.
 		picked["address"] = map[string]any{"formatted": text}
 	}
@@ -163,9 +167,13 @@ func (p *Provider) release(ctx context.Context, s *session, withProof bool) (r *
 	if err := p.checkBrowser(ctx, s); err != nil {
 		return nil, err
 	}
-	if s.Remote != nil {
+	switch err = p.checkAdmitted(ctx, s); {
+	case is(err, reason.NotAdmitted):
+		return nil, reason.New(reason.LoginEnded, "%v", err)
+	case err != nil:
+	case s.Remote != nil:
 		r, err = p.releaseFromHome(ctx, s, withProof)
-	} else {
+	default:
 		r, err = p.releaseLocally(ctx, s, withProof)
 	}
 	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.ConsentNotCurrent, reason.UnknownApp) {
@@ -207,6 +215,11 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	attributes := map[string]any{}
 	maps.Copy(attributes, who.Claims)
 	attributes["phone_number"] = who.Phone
+	if slices.Contains(s.Local.Claims, person.GroupsClaim) { // acceptReferral keeps them from other operators' apps.
+		if attributes[person.GroupsClaim], err = p.cfg.Persons.Groups(ctx, s.DID); err != nil {
+			return nil, err
+		}
+	}
 	r := &release{DID: s.DID, RequestID: s.Ask.RequestID, ACR: s.Local.ACR, AuthTime: s.Local.Time, Consent: receipt.Consent,
 		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims), Line: lineOf(who, key, s.Local.Claims),
 		// The exact time would let two apps recognise the same person.

@@ -45,6 +45,11 @@ type Registration struct {
 	SIMSwap bool `json:"sim_swap,omitempty"`
 	// Exempt lets the operator's own subscribers sign in although the app's site serves no file, as an intranet app needs.
 	Exempt bool `json:"exempt,omitempty"`
+	// Operators names the operators whose subscribers the app admits, and may have RangeHolders. The app's own operator
+	// always counts. The default is RangeHolders, unless the app is exempt or has a Group: such an app has no visitors.
+	Operators []string `json:"operators,omitempty"`
+	// Group is a group of the operator's subscribers. If it is set, the app admits only the members.
+	Group string `json:"group,omitempty"`
 	// JWKS has the app's public keys for private_key_jwt. A server app without keys gets a client secret.
 	JWKS *jose.JSONWebKeySet `json:"jwks,omitempty"`
 	// IDTokenAlg is RS256, which is the default, or ES256.
@@ -57,6 +62,7 @@ type Client struct {
 	Secret string `json:"client_secret,omitempty"` // only RegisterApp and RotateApp return it
 	Issuer string `json:"issuer"`
 	Registration
+	Admits       []string           `json:"admits"`                 // Operators, with the default and the app's own operator
 	OverlapUntil time.Time          `json:"overlap_until,omitzero"` // when the last of its earlier credentials ends
 	Proof        site.Status        `json:"proof"`
 	Publish      []site.Publication `json:"publish,omitempty"` // what proves the app

@@ -37,7 +37,7 @@ func (pr *protocol) protocolError(err error) error {
 		return goidc.WrapError(goidc.ErrorCodeSlowDown, "", refused).WithStatusCode(http.StatusTooManyRequests)
 	case reason.BadOperatorToken:
 		return goidc.WrapError(goidc.ErrorCodeUnknownUserID, "", refused)
-	case reason.LoginDenied:
+	case reason.LoginDenied, reason.NotAdmitted:
 		return goidc.WrapError(goidc.ErrorCodeAccessDenied, "", refused)
 	case reason.ApprovalRequired, reason.WrongPerson:
 		return goidc.WrapError(goidc.ErrorCodeLoginRequired, "", refused)

@@ -7,6 +7,7 @@ package oidc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -145,7 +146,7 @@ func (p *Provider) refer(w http.ResponseWriter, r *http.Request, s *session) err
 	if s.Flow != flowCode || s.State != stateNew {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	home, err := p.other(r.PathValue("operator"))
+	home, err := p.home(r.Context(), s, r.PathValue("operator"))
 	if err != nil {
 		return err
 	}
@@ -160,7 +161,8 @@ func (p *Provider) referTo(w http.ResponseWriter, r *http.Request, s *session, h
 	if silent && !s.Ask.Silent && len(d.Required) == 0 {
 		d.Required = d.Preferred // Otherwise the person gets the chance to use the preferred key.
 	}
-	sealed, err := p.seal(typeReferral, home.Name, referral{s.id, s.Ask.ClientID, s.Ask.Scopes, s.Ask.Nonce, d})
+	scopes := p.visitorScopes(s.Ask.Scopes, home.Name)
+	sealed, err := p.seal(typeReferral, home.Name, referral{s.id, s.Ask.ClientID, scopes, s.Ask.Nonce, d})
 	if err != nil {
 		return err
 	}
@@ -191,6 +193,7 @@ func (p *Provider) acceptReferral(w http.ResponseWriter, r *http.Request) error 
 		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) {
 		return reason.New(reason.UntrustedOperator, "the referral is malformed")
 	}
+	ref.Scopes = withoutScope(ref.Scopes, scopeGroups) // Groups are only for the operator's own apps.
 	return p.enter(w, r, p.sessions.draft(flowOperator, ask{ClientID: ref.ClientID, Scopes: ref.Scopes, Nonce: ref.Nonce,
 		Operator: from.Name, Issuer: from.Issuer, RequestID: ref.RequestID, demand: ref.Demand}), "")
 }
@@ -301,8 +304,7 @@ func (p *Provider) releaseFromHome(ctx context.Context, s *session, withProof bo
 		r.Consent.ClientID != s.Ask.ClientID || s.DID != "" && r.DID != s.DID {
 		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home)
 	}
-	r.Claims = intersect(r.Claims, claimsOf(s.Ask.Scopes))
-	if err := p.checkHome(ctx, r.DID, home); err != nil {
+	if err := cmp.Or(p.checkHome(ctx, r.DID, home), p.screenVisitor(r, s.Ask.Scopes, home)); err != nil {
 		return nil, err
 	}
 	return r, p.verifyVisitorNumber(ctx, r, home)

@@ -20,7 +20,7 @@ import (
 // RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp. Nobody can sign
 // in to the app until its site serves Client.Publish, unless it is exempt.
 func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
-	if err := r.normalise(); err != nil {
+	if err := cmp.Or(r.normalise(), p.checkAdmission(&r, nil)); err != nil {
 		return nil, err
 	}
 	id, record := login.NewID(), &clientRecord{Registration: r}
@@ -86,6 +86,8 @@ type Update struct {
 	CIBA                   *bool     `json:"ciba,omitempty"`
 	SIMSwap                *bool     `json:"sim_swap,omitempty"`
 	Exempt                 *bool     `json:"exempt,omitempty"`
+	Operators              *[]string `json:"operators,omitempty"`
+	Group                  *string   `json:"group,omitempty"`
 	IDTokenAlg             string    `json:"id_token_signed_response_alg,omitempty"`
 }
 
@@ -95,6 +97,7 @@ func (u *Update) apply(r *clientRecord) error {
 	r.PostLogoutRedirectURIs = *cmp.Or(u.PostLogoutRedirectURIs, &r.PostLogoutRedirectURIs)
 	r.BackchannelLogoutURI = *cmp.Or(u.BackchannelLogoutURI, &r.BackchannelLogoutURI)
 	r.CIBA, r.SIMSwap, r.Exempt = *cmp.Or(u.CIBA, &r.CIBA), *cmp.Or(u.SIMSwap, &r.SIMSwap), *cmp.Or(u.Exempt, &r.Exempt)
+	r.Operators, r.Group = *cmp.Or(u.Operators, &r.Operators), *cmp.Or(u.Group, &r.Group)
 	return r.normalise()
 }
 
@@ -102,8 +105,8 @@ func (u *Update) apply(r *clientRecord) error {
 // all logins would fail. After any other failure, the call can be repeated.
 func (p *Provider) UpdateApp(ctx context.Context, u Update) (*Client, error) {
 	record, err := p.changeClient(ctx, u.ID, func(r *clientRecord) error {
-		name := r.Name
-		if err := u.apply(r); err != nil || r.Name == name {
+		name, operators := r.Name, r.Operators
+		if err := cmp.Or(u.apply(r), p.checkAdmission(&r.Registration, operators)); err != nil || r.Name == name {
 			return err
 		}
 		c, err := p.checkClient(ctx, u.ID, r, "")
@@ -175,6 +178,7 @@ func (p *Provider) checkClient(ctx context.Context, id string, r *clientRecord, 
 func (p *Provider) describeClient(ctx context.Context, id string, r *clientRecord, secret string) (_ *Client, err error) {
 	app := p.listing(id, r)
 	c := &Client{ID: id, Secret: secret, Issuer: p.cfg.Issuer, Registration: r.Registration, Publish: site.Publications(app)}
+	c.Admits = append([]string{app.Operator}, r.visitors(app.Operator)...)
 	for _, old := range r.Retired {
 		if old.Expires.After(p.cfg.Now()) && old.Expires.After(c.OverlapUntil) {
 			c.OverlapUntil = old.Expires.UTC().Truncate(time.Second)

@@ -73,10 +73,11 @@ func (p *Provider) numberSalt(number, did string) string {
 	return p.target("salt " + number + " " + did)
 }
 
-// verifyVisitorNumber is verifyNumber for a release from the operator that the ledger names as the person's home.
+// verifyVisitorNumber is verifyNumber for a release from the operator that the ledger names as the person's home. It
+// removes a number that is not verified.
 func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
 	r.Home = home
-	return r.verifyNumber(func(number string) error {
+	err := r.verifyNumber(func(number string) error {
 		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt, Former: r.FormerOwners}
 		err := p.numbers.Check(ctx, a)
 		if is(err, reason.BadNumberStatement) && p.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
@@ -84,6 +85,11 @@ func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home str
 		}
 		return err
 	})
+	if r.Attributes["phone_number_verified"] == false { // Many apps ignore the flag.
+		delete(r.Attributes, "phone_number")
+		delete(r.Attributes, "phone_number_verified")
+	}
+	return err
 }
 
 // RenewStatements obtains the statements that are missing or due. Run calls it regularly.

@@ -23,7 +23,11 @@ func (a *app) expectNumber(home *operator, s *subscriber, number string, verifie
 	s.approve()
 	tokens := a.redeem(b.result("code"))
 	for _, claims := range []object{a.claims(tokens), a.userinfo(tokens)} {
-		has(a.t, claims, "phone_number", number, "phone_number_verified", verified, "home_operator", name)
+		if has(a.t, claims, "home_operator", name); verified || home.cfg.Issuer == a.Issuer {
+			has(a.t, claims, "phone_number", number, "phone_number_verified", verified)
+		} else {
+			has(a.t, claims, "phone_number", nil, "phone_number_verified", nil)
+		}
 	}
 	if got := a.camara(tokens, verifyPath, aboutNumber(number)); (got["devicePhoneNumberVerified"] == true) != verified {
 		a.t.Errorf("Number Verification answers %v", got)

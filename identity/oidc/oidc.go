@@ -79,6 +79,10 @@ type Config struct {
 	// is 200. The address is that of http.Request.RemoteAddr.
 	MaxUnapproved int
 
+	// TrustEmailFrom names the operators that may choose email, preferred_username and nickname for their subscribers,
+	// when those visit this operator's apps or port here.
+	TrustEmailFrom []string
+
 	// AcceptUncheckedApps is for development consortia. It accepts the apps whose sites cannot be read.
 	AcceptUncheckedApps bool
 	// Sites fetches the sites' lists of apps. The default follows Outbound.

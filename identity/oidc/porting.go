@@ -41,7 +41,7 @@ func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Perso
 		return nil, err
 	}
 	arrival := numbers.Request{Number: r.Phone, DID: r.DID}
-	who, err := p.cfg.Persons.PortIn(ctx, r, func(operator string) ([]byte, error) {
+	who, err := p.cfg.Persons.PortIn(ctx, r, p.cfg.TrustEmailFrom, func(operator string) ([]byte, error) {
 		var answer handover
 		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
 			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,

@@ -190,7 +190,7 @@ func (p *Provider) showMethods(w http.ResponseWriter, r *http.Request, s *sessio
 		ByPhone: offers(methodPhone), ByQR: offers(methodQR), ByLink: offers(methodLink), Setup: e.setup, Ready: r.URL.Query().Has("ready"),
 		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone)}
 	if s.Flow == flowCode {
-		others, _ := p.others() // The operator's own subscribers can sign in without the list.
+		others, _ := p.homes(r.Context(), s) // The operator's own subscribers can sign in without the list.
 		for _, o := range others {
 			page.Operators = append(page.Operators, pages.Operator{ID: o.Name, Name: p.displayName(o.Name)})
 		}

@@ -114,7 +114,7 @@ func (p *Provider) enter(w http.ResponseWriter, r *http.Request, s *session, num
 	case err != nil:
 		return err
 	case b != nil && b.Remote != nil && s.Flow == flowCode: // Only the home operator knows whether the login still counts.
-		if home, err := p.other(b.Remote.Operator); err == nil {
+		if home, err := p.home(r.Context(), s, b.Remote.Operator); err == nil {
 			return cmp.Or(p.bind(w, r, s), p.referTo(w, r, s, home, true))
 		}
 	case b != nil && b.Local != nil:

@@ -57,7 +57,7 @@ func TestRecentLoginCounts(t *testing.T) {
 		o.restart()
 		has(t, v.claims(v.silently("scope", "openid profile phone")), "name", "Alice", "phone_number", nil)
 		has(t, v.claims(v.silently("prompt", "none")), "name", nil)
-		for _, scope := range []string{"openid email", "openid offline_access", "openid dpv:Marketing"} {
+		for _, scope := range []string{"openid address", "openid offline_access", "openid dpv:Marketing"} {
 			v.needsApproval("scope", scope)
 		}
 

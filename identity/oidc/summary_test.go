@@ -26,7 +26,7 @@ var summaryCases = map[string]struct{ scope, claim, text string }{
 	"a sign-in":      {"openid", "", "365 days"},
 	"a purpose":      {"openid dpv:Marketing", "", "Purpose: marketing"},
 	"offline access": {"openid offline_access", "", "30 days"},
-	"a claim":        {"openid email", "email", "Email address"},
+	"a claim":        {"openid address", "address", "Postal address"},
 }
 
 func TestPagesShowWhatAPasskeySigns(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -37,6 +36,9 @@ type Change struct {
 	NewPhone string         `json:"new_phone,omitempty"` // for Update
 	Claims   map[string]any `json:"claims,omitempty"`    // for Update; null removes a claim, and unnamed claims stay
 	To       string         `json:"to,omitempty"`        // for Ported; an operator's short name
+
+	AddGroups    []string `json:"add_groups,omitempty"`    // for Update
+	RemoveGroups []string `json:"remove_groups,omitempty"` // for Update
 }
 
 func (c *Change) ends() bool {
@@ -49,8 +51,8 @@ func (c *Change) check(now time.Time) error {
 		return reason.New(reason.BadPersonData, "the event must be update, sim-change, termination, recycled or ported")
 	case !phonePattern.MatchString(c.Person) && (!strings.HasPrefix(c.Person, "did:") || c.Event == Recycled || c.Event == Ported):
 		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
-	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims) > 0):
-		return reason.New(reason.BadPersonData, "an update needs a new number or a claim, and no other event takes them")
+	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims)+len(c.AddGroups)+len(c.RemoveGroups) > 0):
+		return reason.New(reason.BadPersonData, "an update needs a new number, a claim or a group; no other event does")
 	case (c.Event == Ported) != (c.To != "") || c.To != "" && !ledger.ValidName(c.To):
 		return reason.New(reason.BadPersonData, "the event ported needs the short name of an operator, and no other event takes one")
 	case c.Date.IsZero() && (c.Event != Update || c.NewPhone != ""):
@@ -153,7 +155,10 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 	case st.ends():
 		return nil
 	}
-	return s.planRecord(ctx, st)
+	if err := s.planRecord(ctx, st); err != nil {
+		return err
+	}
+	return s.planGroups(ctx, st)
 }
 
 // releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
@@ -172,10 +177,7 @@ func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
 		return err
 	}
 	next := st.old.Record
-	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), map[string]any{}
-	maps.Copy(next.Claims, st.old.Claims)
-	maps.Copy(next.Claims, st.Claims)
-	maps.DeleteFunc(next.Claims, func(_ string, value any) bool { return value == nil })
+	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), mergeClaims(st.old.Claims, st.Claims)
 	if err := (&Enrolment{Phone: next.Phone, Claims: next.Claims}).CheckAttributes(); err != nil {
 		return err
 	}
@@ -255,8 +257,12 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 	}
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		for _, st := range steps {
-			if !st.ends() && st.result.Err == nil {
-				st.complete(tx)
+			if st.ends() || st.result.Err != nil {
+				continue
+			}
+			st.complete(tx)
+			if s.changeGroups(tx, st.old.DID, st.AddGroups, st.RemoveGroups) {
+				st.result.Existing = false
 			}
 		}
 		return tx.Err()

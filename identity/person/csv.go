@@ -18,8 +18,8 @@ import (
 )
 
 // A CSVReader reads enrolments and changes from a CSV file. The first line names the columns: phone; event, date,
-// new_phone and to, as in a Change; card, no_card, or public_key and proof in base64, and sim_changed_at for
-// an Enrolment; and one column for each claim.
+// new_phone, to, add_groups and remove_groups, as in a Change; card, no_card, or public_key and proof in base64,
+// sim_changed_at and groups for an Enrolment; and one column for each claim. Spaces separate the names of groups.
 type CSVReader struct {
 	csv     *csv.Reader
 	columns []string
@@ -91,6 +91,12 @@ func (c *CSVReader) Read() (Row, error) {
 			change.NewPhone = field
 		case name == "to":
 			change.To = field
+		case name == "groups":
+			row.Groups = strings.Fields(field)
+		case name == "add_groups":
+			change.AddGroups = strings.Fields(field)
+		case name == "remove_groups":
+			change.RemoveGroups = strings.Fields(field)
 		case name == "sim_changed_at":
 			row.SIMChangedAt, simErr = ParseDate(field)
 		case name == "card":
@@ -117,6 +123,8 @@ func (row *Row) classify(c Change, base64OK bool) error {
 	switch enrol := c.Event == "" || c.Event == "enrol"; {
 	case !enrol && (hasCard || hasKey || !row.SIMChangedAt.IsZero()), enrol && c.NewPhone+c.To != "":
 		return reason.New(reason.BadPersonData, "only an enrolment has a key or sim_changed_at, and it has no new_phone and no to")
+	case !enrol && row.Groups != nil, enrol && len(c.AddGroups)+len(c.RemoveGroups) > 0:
+		return reason.New(reason.BadGroup, "an enrolment has groups, and an update has add_groups and remove_groups")
 	case !enrol:
 		c.Person, c.Claims, row.Change = row.Phone, row.Claims, &c
 		if encoded, _ := json.Marshal(c); len(encoded) > 2*maxClaims {

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -24,6 +25,7 @@ const MaxEnrolments = 2000
 type Enrolment struct {
 	Phone  string         `json:"phone"` // E.164
 	Claims map[string]any `json:"claims,omitempty"`
+	Groups []string       `json:"groups,omitempty"`
 	// Date is when the person got the number. It is optional, and only serves to refuse a former owner.
 	Date time.Time `json:"date,omitzero"`
 	// SIMChangedAt is when the number last got a SIM. It is zero if that is unknown. Enrolling is not a SIM change.
@@ -169,11 +171,10 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		}
 	}
 	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
-	if r.NoCard {
-		s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
-		return storeRecord(ctx, tx, result.DID, record)
+	if !r.NoCard {
+		record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
+		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	}
-	err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	if is(err, reason.PersonKeyTaken) {
 		result.Err = err
 		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, fresh)
@@ -183,7 +184,10 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		return nil, err
 	}
 	s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
-	record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
+	if result.DID != fresh { // The earlier enrolment may have been another person's.
+		tx.Change(`DELETE FROM person_groups WHERE did = $1`, result.DID)
+	}
+	s.changeGroups(tx, result.DID, r.Groups, nil)
 	return storeRecord(ctx, tx, result.DID, record)
 }
 
@@ -199,7 +203,14 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
 		return reason.New(reason.PhoneTaken, "send an update for the same person, or report the number as recycled for another")
 	}
-	return nil
+	if len(r.Groups) == 0 {
+		return nil
+	}
+	groups, err := s.Groups(ctx, did) // An old export must not bring a membership back.
+	if missing := slices.DeleteFunc(slices.Clone(r.Groups), in(groups)); err == nil && len(missing) > 0 {
+		return reason.New(reason.PhoneTaken, "the person is enrolled, but not in %s; send an update", missing[0])
+	}
+	return err
 }
 
 // storeRecord stores a version of a person's record and returns its commitment.

@@ -23,16 +23,29 @@ type Summary struct {
 	Phone     string    `json:"phone,omitempty"` // empty once the number has been recycled
 	Suspended bool      `json:"suspended,omitempty"`
 	EraseAt   time.Time `json:"erase_at,omitzero"`
+	Groups    []string  `json:"groups,omitempty"` // sorted
 }
 
-// List returns at most limit subscribers whose DIDs follow after, in order. With erasing, it returns only those whose
-// erasure can be cancelled.
-func (s *Service) List(ctx context.Context, erasing bool, after string, limit int) ([]Summary, error) {
-	where := ""
-	if erasing {
-		where = " AND erase_at > 0"
+// A Filter selects subscribers. The zero Filter selects all.
+type Filter struct {
+	Erasing bool   `json:"erasing,omitempty"` // only those whose erasure can be cancelled
+	Group   string `json:"group,omitempty"`   // only the members of this group
+}
+
+// List returns at most limit subscribers whose DIDs follow after, in order.
+func (s *Service) List(ctx context.Context, f Filter, after string, limit int) ([]Summary, error) {
+	where, args := `did > $1`, []any{after, limit}
+	if f.Erasing {
+		where += ` AND erase_at > 0`
 	}
-	return s.summaries(ctx, `did > $1`+where+` ORDER BY did LIMIT $2`, after, limit)
+	if f.Group != "" {
+		if err := CheckGroups(f.Group); err != nil {
+			return nil, err
+		}
+		where += ` AND did IN (SELECT did FROM person_groups WHERE name = $3 AND did > $1)`
+		args = append(args, f.Group)
+	}
+	return s.summaries(ctx, where+` ORDER BY did LIMIT $2`, args...)
 }
 
 // Summary returns one subscriber's summary, or reason.UnknownPerson.
@@ -45,9 +58,15 @@ func (s *Service) Summary(ctx context.Context, did string) (Summary, error) {
 }
 
 func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]Summary, error) {
-	list, err := store.Collect(ctx, s.cfg.DB, func(p *Summary) []any { return []any{&p.DID, &p.Phone, &p.Suspended, store.Millis(&p.EraseAt)} },
-		`SELECT did, coalesce(phone, ''), suspended <> 0, erase_at FROM persons WHERE `+where, args...)
+	columns := func(p *Summary) []any {
+		return []any{&p.DID, &p.Phone, &p.Suspended, store.Millis(&p.EraseAt), store.JSON(&p.Groups)}
+	}
+	// A group's name needs no escaping in JSON.
+	list, err := store.Collect(ctx, s.cfg.DB, columns, `SELECT did, coalesce(phone, ''), suspended <> 0, erase_at,
+		coalesce((SELECT '["' || string_agg(name, '","') || '"]' FROM person_groups g WHERE g.did = p.did), 'null')
+		FROM persons p WHERE `+where, args...)
 	for i, p := range list {
+		slices.Sort(p.Groups)
 		if list[i].EraseAt = p.EraseAt.UTC(); p.EraseAt.UnixMilli() == 0 {
 			list[i].EraseAt = time.Time{}
 		}

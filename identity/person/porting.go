@@ -136,11 +136,14 @@ func portingError(err error) error {
 	return fmt.Errorf("publishing the porting: %w", err)
 }
 
-// PortIn makes another operator's subscriber one of this operator's, and returns them. It calls fetch to get the result
-// of PortOut from the operator with the given name. Repeating the call is safe.
+// A Fetch returns the result of PortOut at the operator with this name.
+type Fetch func(operator string) ([]byte, error)
+
+// PortIn makes another operator's subscriber one of this operator's, and returns them. Repeating the call is safe.
 //
-// The person keeps their DID, number and claims. They have one key afterwards, and no pseudonyms or consents.
-func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator string) ([]byte, error)) (*Person, error) {
+// The person keeps their DID and number, and the claims that WithoutAccountNames leaves. They keep all claims if their
+// operator is among the trusted ones. They have one key afterwards, and no groups, pseudonyms or consents.
+func (s *Service) PortIn(ctx context.Context, r *Porting, trusted []string, fetch Fetch) (*Person, error) {
 	if r.To != s.cfg.Ledger.Operator() {
 		return nil, reason.New(reason.PortingElsewhere, "it is for %.64q, and this is %s", r.To, s.cfg.Ledger.Operator())
 	}
@@ -158,7 +161,7 @@ func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator st
 		return nil, err
 	}
 	if entry.Operator != r.To {
-		if err := s.takeOver(ctx, r, entry, fetch); err != nil {
+		if err := s.takeOver(ctx, r, entry, slices.Contains(trusted, entry.Operator), fetch); err != nil {
 			return nil, err
 		}
 	}
@@ -175,7 +178,7 @@ func (s *Service) PortIn(ctx context.Context, r *Porting, fetch func(operator st
 }
 
 // takeOver fetches and checks a person's record, stores its successor, and publishes that.
-func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonEntry, fetch func(string) ([]byte, error)) error {
+func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonEntry, trusted bool, fetch Fetch) error {
 	if holder, err := s.DID(ctx, r.Phone); err == nil && holder != r.DID {
 		return reason.New(reason.PhoneTaken, "")
 	}
@@ -190,6 +193,9 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 	key, err := s.checkPorting(p, r)
 	if err != nil {
 		return err
+	}
+	if !trusted {
+		p.Claims = WithoutAccountNames(p.Claims)
 	}
 	next := Record{Version: p.Version + 1, Phone: p.Phone, Claims: p.Claims, Keys: []Key{key},
 		KeyChangedAt: s.now(), SIMChangedAt: s.now(), Porting: r}

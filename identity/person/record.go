@@ -149,12 +149,16 @@ var (
 // maxClaims is the size limit of a person's claims as JSON, in bytes.
 const maxClaims = 4 << 10
 
-// CheckAttributes validates the phone number and the claims. Its errors quote neither, because errors may be logged.
+// CheckAttributes validates the phone number, the claims and the groups. Its errors quote no personal data, because
+// errors may be logged.
 func (e *Enrolment) CheckAttributes() error {
 	if !phonePattern.MatchString(e.Phone) {
 		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
 	}
 	for name, value := range e.Claims {
+		if name == GroupsClaim {
+			return reason.New(reason.BadGroup, "groups are not a claim of the record; add the person to each group")
+		}
 		if !claimPattern.MatchString(name) || value == nil {
 			return reason.New(reason.BadPersonData, "a claim needs a value, and a name of lower-case letters, digits and underscores")
 		}
@@ -162,5 +166,5 @@ func (e *Enrolment) CheckAttributes() error {
 	if encoded, err := json.Marshal(e.Claims); err != nil || len(encoded) > maxClaims {
 		return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
 	}
-	return nil
+	return CheckGroups(e.Groups...)
 }

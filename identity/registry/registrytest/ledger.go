@@ -62,7 +62,8 @@ func (c *Consortium) Deploy(t testing.TB, name, source string) {
 }
 
 // Operator registers an operator and returns its view of the ledger. The view cannot Prove, since there is no log.
-// As in the development consortium, op-one holds the range +86138 and op-two the range +86139.
+// As in the development consortium, op-one holds the range +86138 and op-two the range +86139. op-three and
+// op-four hold +86133 and +86134, and any other operator holds none.
 func (c *Consortium) Operator(name string) registry.Ledger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +73,8 @@ func (c *Consortium) Operator(name string) registry.Ledger {
 	for _, r := range roles {
 		c.ledger.Appoint(r.Contract, key, contract.Role{Name: r.Role, Organisation: name})
 	}
-	if prefix := map[string]string{"op-one": "+86138", "op-two": "+86139"}[name]; prefix != "" {
+	ranges := map[string]string{"op-one": "+86138", "op-two": "+86139", "op-three": "+86133", "op-four": "+86134"}
+	if prefix := ranges[name]; prefix != "" {
 		c.ledger.Own(name, "e164", prefix)
 		_, _ = c.ledger.Call(contracttest.Call{Contract: numbers.Contract, Command: "record", Signers: []contracttest.Key{key},
 			Arguments: map[string]any{"prefix": prefix, "holder": name}}) // The tests of package numbers notice a failure.

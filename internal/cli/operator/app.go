@@ -33,6 +33,9 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
 	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in although the app's site serves no list of apps")
+	cmd.Flags().StringArrayVar(&r.Operators, "operator", nil, "admit only your own subscribers and this operator's; "+
+		"may be repeated (default: "+oidc.RangeHolders+", which is every operator with a number range)")
+	cmd.Flags().StringVar(&r.Group, "group", "", "admit only your own subscribers who are in this group")
 	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "", "the signature algorithm of ID tokens: RS256, the default, or ES256")
 }
 
@@ -79,17 +82,19 @@ func newAppUpdate() *cobra.Command {
 	var u oidc.Update
 	cmd := &cobra.Command{Use: "update CLIENT-ID [--name NAME] [--redirect URI]...", Args: cobra.ExactArgs(1),
 		Short: "Change an app",
-		Long: `Change the settings whose flags are given. A list of URIs replaces the old list, and "" empties it. The app's site
+		Long: `Change the settings whose flags are given. A list replaces the old list, and "" empties it. The app's site
 must list a new name first. An app's kind, origin and sector cannot change: register another app with the same sector.`,
 		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
 	changeableAppFlags(cmd, &r)
-	uris := func(flag string, list []string) *[]string {
-		return ifGiven(cmd, flag, slices.DeleteFunc(list, func(uri string) bool { return uri == "" }))
+	list := func(flag string, items []string) *[]string {
+		return ifGiven(cmd, flag, slices.DeleteFunc(items, func(item string) bool { return item == "" }))
 	}
 	return callCommand(cmd, signin.AppsPath+"/update", &u, func(args []string) error {
 		u = oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
 			SIMSwap: ifGiven(cmd, "sim-swap", r.SIMSwap), Exempt: ifGiven(cmd, "exempt", r.Exempt),
-			RedirectURIs: uris("redirect", r.RedirectURIs), PostLogoutRedirectURIs: uris("post-logout-redirect", r.PostLogoutRedirectURIs)}
+			Operators: list("operator", r.Operators), Group: ifGiven(cmd, "group", r.Group),
+			RedirectURIs: list("redirect", r.RedirectURIs)}
+		u.PostLogoutRedirectURIs = list("post-logout-redirect", r.PostLogoutRedirectURIs)
 		u.BackchannelLogoutURI = ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI)
 		return nil
 	}, showApp)
@@ -150,6 +155,7 @@ func showApp(w io.Writer, app oidc.Client) error {
 	line("issuer", app.Issuer, "client_id", app.ID, "client_secret", app.Secret, "name", app.Name, "kind", app.Kind,
 		"origin", app.Origin, "sector", app.Sector, "redirect", strings.Join(app.RedirectURIs, " "),
 		"after logout", strings.Join(app.PostLogoutRedirectURIs, " "), "logout notice", app.BackchannelLogoutURI)
+	line("operators", strings.Join(app.Admits, " "), "group", app.Group)
 	line("options", fmt.Sprintf("ciba=%t sim-swap=%t jwks=%t id-token-alg=%s", app.CIBA, app.SIMSwap, app.JWKS != nil, app.IDTokenAlg))
 	if !app.OverlapUntil.IsZero() {
 		line("overlap until", app.OverlapUntil.Format(time.RFC3339))

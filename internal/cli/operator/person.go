@@ -28,7 +28,7 @@ func newPerson() *cobra.Command {
 	cmd := cli.Noun("person", "Enrol subscribers and manage their keys",
 		newPersonEnrol(), newPersonImport(), newPersonList(), newPersonUpdate(), newPersonReport(), newPortIn(),
 		newPortingLink(),
-		newPersonRoute("show", "Show a person's status, claims, keys and pseudonyms"),
+		newPersonRoute("show", "Show a person's status, claims, groups, keys and pseudonyms"),
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),
 		cli.Irreversible(newPersonRoute("erase", "Suspend a person, and after a day delete their data and deactivate their DID"),
@@ -80,6 +80,9 @@ func printPerson(w io.Writer, v *persons.View) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.Claims)) {
 		line("claim", "%s=%v", name, v.Claims[name])
+	}
+	for _, name := range v.Groups {
+		line("group", "%s", name)
 	}
 	for _, k := range v.Keys {
 		notes := ""

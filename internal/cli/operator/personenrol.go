@@ -37,6 +37,7 @@ To enrol many subscribers, use "quorate person import".`,
 	cmd.Flags().BoolVar(&e.NoCard, "no-card", false, "enrol without a key, for a person who will use a passkey")
 	cmd.Flags().StringVar(&name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&claims, "claim", nil, "a claim that the person can release to apps; may be repeated")
+	cmd.Flags().StringArrayVar(&e.Groups, "group", nil, "a group that the person is in; may be repeated")
 	cli.TimeFlag(cmd, &e.SIMChangedAt, "sim-changed", "when the number last got a SIM, as YYYY-MM-DD or RFC 3339 (default: unknown)")
 	return cli.AdminCommand(cli.Require(cmd, "phone"), func(ctx context.Context, api *admin.Client, _ []string) (r persons.EnrolResult, err error) {
 		e.Claims, err = parseClaims(claims, name)

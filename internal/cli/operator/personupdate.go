@@ -39,14 +39,17 @@ func newPersonUpdate() *cobra.Command {
 	var claims []string
 	var name string
 	cmd := &cobra.Command{
-		Use:     "update PERSON [--name NAME] [--claim NAME=VALUE]... [--new-phone NUMBER] [--date DATE]",
-		Short:   "Change a person's claims or number",
-		Long:    "Change a person's claims or number. Their DID and their sub at every app stay. The value null removes a claim.",
+		Use:   "update PERSON [--claim NAME=VALUE]... [--add-group NAME] [--remove-group NAME] [--new-phone NUMBER]",
+		Short: "Change a person's claims, groups or number",
+		Long: `Change a person's claims, groups or number. Their DID and their sub at every app stay. The value null removes a
+claim. A new value sets the claim's flag, such as email_verified, to false, unless the command sets that too.`,
 		Example: "  quorate person update +8613800000001 --claim email=alice@example.org --claim nickname=null",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&claims, "claim", nil, "a claim to set; may be repeated")
+	cmd.Flags().StringArrayVar(&c.AddGroups, "add-group", nil, "a group to put the person in; may be repeated")
+	cmd.Flags().StringArrayVar(&c.RemoveGroups, "remove-group", nil, "a group to take them out of; may be repeated")
 	cmd.Flags().StringVar(&c.NewPhone, "new-phone", "", "the new number in E.164 form")
 	return personChangeCommand(cmd, &c, func([]string) (err error) {
 		c.Event = person.Update
@@ -106,10 +109,14 @@ func outcome(r persons.EnrolResult, change bool) string {
 
 func newPersonList() *cobra.Command {
 	var in persons.ListRequest
-	cmd := &cobra.Command{Use: "list [--erasing]", Short: "List the subscribers", Example: "  quorate person list --erasing"}
+	cmd := &cobra.Command{Use: "list [--group NAME] [--erasing]", Short: "List the subscribers and their groups",
+		Example: "  quorate person list --erasing"}
 	cmd.Flags().BoolVar(&in.Erasing, "erasing", false, "list only those whose erasure can be cancelled")
-	return listCommand(cmd, persons.Path+"list", &in, []string{"DID", "NUMBER", "SUSPENDED", "ERASED AT"},
-		func(p person.Summary) []any { return []any{p.DID, p.Phone, p.Suspended, timeCell(p.EraseAt)} })
+	cmd.Flags().StringVar(&in.Group, "group", "", "list only the members of this group")
+	return listCommand(cmd, persons.Path+"list", &in, []string{"DID", "NUMBER", "SUSPENDED", "ERASED AT", "GROUPS"},
+		func(p person.Summary) []any {
+			return []any{p.DID, p.Phone, p.Suspended, timeCell(p.EraseAt), strings.Join(p.Groups, " ")}
+		})
 }
 
 // timeCell formats a time for a table. It is empty unless the time is after 1970.

@@ -32,7 +32,7 @@ type UpdateRequest struct {
 // A ListRequest is the body of the route list, which returns a page of person.Summary.
 type ListRequest struct {
 	admin.PageRequest
-	Erasing bool `json:"erasing,omitempty"` // list only those whose erasure can be cancelled
+	person.Filter
 }
 
 // An EnrolResponse has a result for each person of the request, in order.
@@ -78,6 +78,7 @@ type View struct {
 	DID    string `json:"did"`
 	Status string `json:"status"`
 	*person.Record
+	Groups     []string           `json:"groups,omitempty"`
 	Pseudonyms []person.Pseudonym `json:"pseudonyms,omitempty"`
 	EraseAt    time.Time          `json:"erase_at,omitzero"`           // until then, the erasure can be cancelled
 	Unverified string             `json:"number_unverified,omitempty"` // why the operator may not assert the number
@@ -96,7 +97,7 @@ func Route(path, action, summary string, revokes bool) admin.Route {
 func (a api) mount(env *component.Env) {
 	admin.Add(env.Admin, Route(Path+"enrol", "person.enrol", "Enrol subscribers.", false), a.enrol)
 	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Suspend a subscriber, and erase them after a day.", true), a.erase)
-	admin.Add(env.Admin, Route(Path+"update", "person.update", "Change claims and numbers, and report events.", true), a.update)
+	admin.Add(env.Admin, Route(Path+"update", "person.update", "Change claims, groups and numbers, and report events.", true), a.update)
 	admin.Add(env.Admin, Route(Path+"list", "person.list", "List the subscribers.", false), a.list)
 	for verb, summary := range map[string]string{
 		"show": "Show a subscriber.", "suspend": "Stop a subscriber's logins.", "resume": "End a subscriber's suspension.",
@@ -165,7 +166,8 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 	}
 	pseudonyms, err1 := a.service.Pseudonyms(ctx, did)
 	summary, err2 := a.service.Summary(ctx, did)
-	view := &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms, EraseAt: summary.EraseAt}
+	view := &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms,
+		Groups: summary.Groups, EraseAt: summary.EraseAt}
 	if _, err = a.numbers.CheckOwn(ctx, did, p.Phone); numbers.Refused(err) {
 		view.Unverified, err = err.Error(), nil
 	}
@@ -185,7 +187,7 @@ func (a api) erase(ctx context.Context, r Request) (*View, error) {
 }
 
 func (a api) list(ctx context.Context, r ListRequest) (admin.Page[person.Summary], error) {
-	list, err := a.service.List(ctx, r.Erasing, r.After, r.Size())
+	list, err := a.service.List(ctx, r.Filter, r.After, r.Size())
 	return admin.NewPage(r.PageRequest, list, func(p person.Summary) string { return p.DID }), err
 }
 

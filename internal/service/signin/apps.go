@@ -3,6 +3,7 @@ package signin
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/service/admin"
@@ -13,18 +14,23 @@ type AppRequest struct {
 	ID string `json:"client_id"`
 }
 
+// admission says for the audit trail whom an app admits.
+func admission(app *oidc.Client) string {
+	return fmt.Sprintf("exempt=%t group=%s operators=%s", app.Exempt, app.Group, strings.Join(app.Admits, ","))
+}
+
 // mountApps adds the admin routes of apps. The provider is nil if login is switched off.
 func mountApps(api *admin.API, provider *oidc.Provider) {
 	on := provider != nil
 	route := func(verb, summary string) admin.Route {
 		return admin.Route{Pattern: "POST " + AppsPath + "/" + verb, Role: admin.RoleApps, Action: "app." + verb, Summary: summary,
-			Revokes: verb == "rotate" || verb == "remove"}
+			Revokes: verb == "update" || verb == "rotate" || verb == "remove"}
 	}
 	add(api, on, admin.Route{Pattern: "POST " + AppsPath, Role: admin.RoleApps, Action: "app.register", Summary: "Register an app."},
 		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
 			app, err := provider.RegisterApp(ctx, r)
 			if err == nil {
-				admin.Target(ctx, "app:"+app.ID, fmt.Sprintf("origin=%s sector=%s exempt=%t", app.Origin, app.Sector, app.Exempt))
+				admin.Target(ctx, "app:"+app.ID, fmt.Sprintf("origin=%s sector=%s", app.Origin, app.Sector), admission(app))
 			}
 			return app, err
 		})
@@ -40,7 +46,7 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 		admin.Target(ctx, "app:"+u.ID)
 		app, err := provider.UpdateApp(ctx, u)
 		if err == nil {
-			admin.Target(ctx, "app:"+u.ID, fmt.Sprintf("ciba=%t sim_swap=%t exempt=%t", app.CIBA, app.SIMSwap, app.Exempt))
+			admin.Target(ctx, "app:"+u.ID, fmt.Sprintf("ciba=%t sim_swap=%t", app.CIBA, app.SIMSwap), admission(app))
 		}
 		return app, err
 	})

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/quorate-pki/quorate/identity/disclosure"
 	"github.com/quorate-pki/quorate/identity/numbers"
@@ -15,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/service/admin"
 	"github.com/quorate-pki/quorate/internal/service/component"
 	"github.com/quorate-pki/quorate/internal/service/persons"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -62,6 +64,8 @@ type Settings struct {
 	MaxUnapproved uint32 `json:"max_unapproved,omitempty"`
 	// AcceptUncheckedApps is as in oidc.Config. Only a development consortium should set it.
 	AcceptUncheckedApps bool `json:"accept_unchecked_apps,omitempty"`
+	// TrustEmailFrom is as in oidc.Config.
+	TrustEmailFrom []string `json:"trust_email_from,omitempty"`
 	// Brand is how the pages present the operator.
 	Brand pages.Brand `json:"brand,omitzero"`
 
@@ -96,6 +100,11 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		if s.Listen == "" || subscribers.Service == nil {
 			return input.Usage(errors.New(`it needs the settings "listen" and "url", and the component persons`))
 		}
+		for _, name := range s.TrustEmailFrom {
+			if !ledger.ValidName(name) {
+				return input.Usage(fmt.Errorf("trust_email_from has %.64q, which is no operator's short name", name))
+			}
+		}
 		if s.Brand.Logo != "" {
 			s.Brand.Logo = env.Path(s.Brand.Logo)
 		}
@@ -107,8 +116,9 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			Phones: oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
-			Brand:  s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+			TrustEmailFrom: s.TrustEmailFrom,
+			Phones:         oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
+			Brand:          s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}

@@ -31,6 +31,13 @@ CREATE TABLE person_keys (
     UNIQUE (did, contract)
 );
 
+CREATE TABLE person_groups (
+    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    name TEXT NOT NULL,
+    PRIMARY KEY (did, name)
+);
+CREATE INDEX person_groups_by_name ON person_groups (name, did);
+
 CREATE TABLE person_consents (
     id        TEXT PRIMARY KEY,
     did       TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,

@@ -1,0 +1,85 @@
+package person
+
+// This file keeps the groups of an operator's subscribers. A group exists while it has members. Memberships are not
+// part of the committed record, so a change needs no node, and neither a porting nor a credential carries them.
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// GroupsClaim is the name of the claim that lists a person's groups. No claim of a record can have it.
+const GroupsClaim = "groups"
+
+// maxGroups limits the groups of one person, so that an ID token still fits in a proxy's cookies.
+const maxGroups = 50
+
+var groupPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,63}$`)
+
+// CheckGroups returns reason.BadGroup unless these could be the groups of one person.
+func CheckGroups(names ...string) error {
+	if len(names) > maxGroups {
+		return reason.New(reason.BadGroup, "a person can be in %d groups, not %d", maxGroups, len(names))
+	}
+	for _, name := range names {
+		if !groupPattern.MatchString(name) {
+			return reason.New(reason.BadGroup, "%.70q must have 1 to 64 letters, digits and inner . _ : -", name)
+		}
+	}
+	return nil
+}
+
+// Groups returns the sorted groups of a subscriber. The list is empty, but not nil, if there are none.
+func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
+	names, err := store.Collect(ctx, s.reads, store.Single[string], `SELECT name FROM person_groups WHERE did = $1`, did)
+	slices.Sort(names)
+	return append([]string{}, names...), store.Wrap("reading a person's groups", err)
+}
+
+// planGroups checks the groups that a step would leave, and reduces its lists to what changes.
+func (s *Service) planGroups(ctx context.Context, st *step) error {
+	if len(st.AddGroups)+len(st.RemoveGroups) == 0 {
+		return nil
+	}
+	if both := slices.IndexFunc(st.AddGroups, in(st.RemoveGroups)); both >= 0 {
+		return reason.New(reason.BadGroup, "%.70q cannot be both added and removed", st.AddGroups[both])
+	}
+	if err := CheckGroups(st.RemoveGroups...); err != nil {
+		return err
+	}
+	current, err := s.Groups(ctx, st.result.DID)
+	if err != nil {
+		return err
+	}
+	st.AddGroups = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(st.AddGroups))), in(current))
+	kept := slices.DeleteFunc(slices.Clone(current), in(st.RemoveGroups))
+	st.RemoveGroups = slices.DeleteFunc(current, in(kept))
+	return CheckGroups(append(kept, st.AddGroups...)...)
+}
+
+func in(list []string) func(string) bool {
+	return func(name string) bool { return slices.Contains(list, name) }
+}
+
+// changeGroups stores and audits a change of a person's groups, and reports whether the lists had any.
+func (s *Service) changeGroups(tx *store.Tx, did string, add, remove []string) bool {
+	if len(add)+len(remove) == 0 {
+		return false
+	}
+	for _, name := range add {
+		tx.Change(`INSERT INTO person_groups (did, name) SELECT did, $2 FROM persons WHERE did = $1
+			ON CONFLICT DO NOTHING`, did, name)
+	}
+	for _, name := range remove {
+		tx.Change(`DELETE FROM person_groups WHERE did = $1 AND name = $2`, did, name)
+	}
+	s.cfg.Trail.Record(tx, audittrail.Event{Action: "person.groups", Target: "person:" + did, Result: audittrail.OK,
+		Detail: "added=" + strings.Join(add, ",") + " removed=" + strings.Join(remove, ",")})
+	return true
+}
