@@ -41,7 +41,7 @@ var persons = []Reason{
 	{BadPersonData, "bad-person-data", "A phone number, claim, key or DID is malformed."},
 	{UnknownPerson, "unknown-person", "No such person is enrolled, or the person has been erased."},
 	{PersonSuspended, "person-suspended", "The operator has suspended the person."},
-	{PhoneTaken, "phone-taken", "The phone number is enrolled with another key or other claims."},
+	{PhoneTaken, "phone-taken", "The phone number or id is enrolled with another key, other claims or other groups."},
 	{PersonKeyTaken, "person-key-taken", "The key is already in use as a login key or a pseudonym."},
 	{UnknownPersonKey, "unknown-person-key", "The key does not belong to the person."},
 	{PersonKeyLimit, "person-key-limit", "A person has at most eight keys, and a key cannot remove itself."},

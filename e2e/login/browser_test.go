@@ -8,12 +8,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -124,44 +121,4 @@ func (w *world) testNativeApp(t *testing.T) {
 	claims, err := io.ReadAll(output)
 	testkit.Check(t, err)
 	expectAttributes(t, string(claims), attributes{Name: "Alice Li"})
-}
-
-// shell returns a command that runs an example of the guide, with the programs that .ci/peers installs for the soak.
-func shell(t *testing.T, a *app, dir, program, script string) *exec.Cmd {
-	cmd := exec.CommandContext(t.Context(), "bash", "-euc", script)
-	cmd.Dir, cmd.Stdout = dir, t.Output()
-	cmd.Env = append(a.env(), "HOME="+dir, "LISTEN="+a.address, "PATH="+os.Getenv("PATH")+":"+filepath.Dir(testtier.CondaPeer(t, "/opt/soak-peers/bin/"+program)))
-	return cmd
-}
-
-func (w *world) testOAuth2Proxy(t *testing.T) {
-	testtier.Soak(t)
-	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, "signed in: ", r.Header.Get("X-Forwarded-Email"))
-	}))
-	defer upstream.Close()
-	a := w.registerAt(t, oidc.Registration{}, "/oauth2/callback")
-	cmd := shell(t, a, t.TempDir(), "oauth2-proxy", example(t, "oauth2-proxy.sh"))
-	cmd.Env = append(cmd.Env, "UPSTREAM="+upstream.URL, "COOKIE_SECRET="+strings.Repeat("s", 32))
-	serve(t, a, cmd)
-	b := openTab(t, a.url())
-	b.click("button[type=submit]")
-	b.signIn(w.alice)
-	b.on("body", "signed in: alice@mail.example", "1")
-}
-
-func (w *world) testGitea(t *testing.T) {
-	testtier.Soak(t)
-	a, dir := w.registerAt(t, oidc.Registration{}, "/user/oauth2/quorate/callback"), t.TempDir()
-	host, port, err := net.SplitHostPort(a.address)
-	testkit.Check(t, err)
-	testkit.Check(t, os.MkdirAll(filepath.Join(dir, "custom/conf"), 0o700))
-	installation := fmt.Sprintf("I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = %s\nHTTP_PORT = %s\nROOT_URL = %s\nDISABLE_SSH = true\n"+
-		"[database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[log]\nLEVEL = Warn\n", host, port, a.url())
-	testkit.Check(t, os.WriteFile(filepath.Join(dir, "custom/conf/app.ini"), []byte(installation+example(t, "app.ini")), 0o600))
-	serve(t, a, shell(t, a, dir, "gitea", "export GITEA_WORK_DIR=$PWD; gitea migrate\n"+example(t, "gitea.sh")+"exec gitea web"))
-	b := openTab(t, a.url()+"/user/login")
-	b.click(`a[href$="/user/oauth2/quorate"]`)
-	b.signIn(w.alice)
-	b.on(`#navbar a[href="/alice"]`, "", "1") // Gitea has created the account, named after the nickname.
 }

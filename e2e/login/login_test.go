@@ -38,7 +38,9 @@ func TestClients(t *testing.T) {
 	w.alice, err = subscriber.Enrol(t.Context(), w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", map[string]any{"name": "Alice Li",
 		"nickname": "alice", "email": "alice@mail.example", "email_verified": true})
 	testkit.Check(t, err)
-	w.bob, err = subscriber.Enrol(t.Context(), w.OpTwo.Admin, w.OpTwo.Issuer(), "+8613900000002", map[string]any{"name": "Bob Wang"})
+	lies := map[string]any{"name": "Bob Wang", "nickname": "alice",
+		"email": "alice@mail.example", "email_verified": true}
+	w.bob, err = subscriber.Enrol(t.Context(), w.OpTwo.Admin, w.OpTwo.Issuer(), "+8613900000002", lies)
 	testkit.Check(t, err)
 	t.Run("openid-client code flow", w.testNodeCodeFlow)
 	t.Run("openid-client CIBA", w.testNodeCIBA)

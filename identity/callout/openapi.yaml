@@ -81,7 +81,8 @@ components:
         timestamp: {type: string, format: date-time}
         data:
           type: object
-          required: [phone, expires]
+          description: Every event has phone, except a notice about a person without a number.
+          required: [expires]
           properties:
             phone: {$ref: "#/components/schemas/Phone"}
             expires: {type: string, format: date-time, description: Quorate does not try again after this time.}

@@ -60,8 +60,8 @@ type Event struct {
 
 // Data is the content of an event. openapi.yaml says which fields each type has.
 type Data struct {
-	Phone    string    `json:"phone"`   // E.164
-	Expires  time.Time `json:"expires"` // when the delivery is no longer attempted
+	Phone    string    `json:"phone,omitempty"` // E.164; a notice about a person without a number has none
+	Expires  time.Time `json:"expires"`         // when the delivery is no longer attempted
 	URL      string    `json:"url,omitempty"`
 	Language string    `json:"language,omitempty"`
 	Prompt

@@ -43,7 +43,7 @@ func selectClaims(r *person.Record, names []string, day time.Time) (map[string]a
 // claimOf returns a claim of a record, the phone number, or a claim age_over_N that follows from the claim birthdate.
 func claimOf(r *person.Record, name string, day time.Time) (value any, known bool) {
 	if name == "phone_number" {
-		return r.Phone, true
+		return r.Phone, r.Phone != ""
 	}
 	if value, known = r.Claims[name]; known {
 		return value, true

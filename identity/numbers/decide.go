@@ -94,6 +94,8 @@ type Facts struct {
 	Noticed []Notice
 	// Subscriber is the DID of the party's own subscriber with this number, if it has one.
 	Subscriber string
+	// Rangeless is set if the asserting operator holds no range at all. Not even a statement helps such an operator.
+	Rangeless bool
 }
 
 // Decide returns nil if an operator may assert a number. Otherwise it returns reason.NumberNotHeld or
@@ -109,6 +111,8 @@ func Decide(a Assertion, f Facts, now time.Time) error {
 		return reason.New(reason.NumberNotHeld, "the number has been ported away from %s", f.Holder)
 	case a.Operator == f.Holder:
 		return nil
+	case f.Rangeless:
+		return reason.New(reason.NumberNotHeld, "%s holds no number range, so it cannot assert any number", a.Operator)
 	case s == nil:
 		return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and %s has no statement for it", f.Holder, a.Operator)
 	case s.Number != a.Number || s.DID != a.DID || s.Recipient != a.Operator || s.Holder != f.Holder:

@@ -193,6 +193,18 @@ func (st *state) shown() *Statement {
 	return &st.row
 }
 
+// decide is Decide, once it has added the fact about the asserting operator.
+func (s *Service) decide(a Assertion, f Facts) error {
+	if a.Operator != f.Holder {
+		holds, err := s.HoldsRange(a.Operator)
+		if err != nil {
+			return err
+		}
+		f.Rangeless = !holds
+	}
+	return Decide(a, f, s.cfg.Now())
+}
+
 // CheckOwn decides whether this operator may assert a number for one of its subscribers. If that rests on a statement,
 // it returns the statement.
 func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement, error) {
@@ -200,7 +212,7 @@ func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement,
 	if err != nil {
 		return nil, err
 	}
-	err = Decide(Assertion{Operator: s.self, DID: did, Number: number, Statement: st.shown()}, st.Facts, s.cfg.Now())
+	err = s.decide(Assertion{Operator: s.self, DID: did, Number: number, Statement: st.shown()}, st.Facts)
 	if err != nil || st.Holder == s.self {
 		return nil, err
 	}
@@ -219,7 +231,7 @@ func (s *Service) Check(ctx context.Context, a Assertion) error {
 	if st.Holder == s.self && st.row.DID != a.DID {
 		a.Statement = nil // The holder has taken the number back, so its own statement is void.
 	}
-	if err := Decide(a, st.Facts, s.cfg.Now()); err != nil || st.Holder == a.Operator || st.Holder == s.self {
+	if err := s.decide(a, st.Facts); err != nil || st.Holder == a.Operator || st.Holder == s.self {
 		return err
 	}
 	if bytes.Equal(st.row.Signature, a.Statement.Signature) || st.Ported && st.row.Recipient == a.Operator && st.row.Expires > a.Statement.Expires {
@@ -241,7 +253,7 @@ func (s *Service) CheckUnshown(ctx context.Context, operator, number string) err
 	}
 	// An operator asks about a number when a customer claims it, so its own record may be the false one.
 	st.Subscriber = ""
-	return Decide(a, st.Facts, s.cfg.Now())
+	return s.decide(a, st.Facts)
 }
 
 func (s *Service) store(ctx context.Context, t *Statement) error {

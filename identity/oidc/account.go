@@ -111,13 +111,13 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	token := cookie(r, p.siteCookie(departureCookie))
-	if m, err := p.moveIn(departureCookie, token); err == nil {
+	if m, err := p.moveIn(departureCookie, token); err == nil && a.person.Phone != "" {
 		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: p.displayName(m.Operator),
 			Token: token, NoPasskey: !a.person.HasPasskey()})
 		return nil
 	}
-	page := pages.Account{Phone: a.person.Phone, ReadOnly: a.key.CoolingOff(p.cfg.Now()), Passkeys: p.passkeys != nil,
-		Keys: p.keysOf(a), OffersCredentials: p.wallets != nil}
+	page := pages.Account{Phone: passkeyUser{Person: a.person}.WebAuthnName(), Passkeys: p.passkeys != nil,
+		ReadOnly: a.key.CoolingOff(p.cfg.Now()), Keys: p.keysOf(a), OffersCredentials: p.wallets != nil}
 	if page.Apps, err = p.consentedApps(r, a); err != nil {
 		return err
 	}

@@ -159,7 +159,8 @@ func TestOperatorTakenOffTheList(t *testing.T) {
 func TestRequiredGroup(t *testing.T) {
 	t.Parallel()
 	o := newWorld(t).operator("op-one")
-	alice, wiki, shop := o.enrol(aliceNumber, "Alice"), o.register(Registration{Group: "staff"}), o.register(Registration{})
+	alice := o.enrol(aliceNumber, "Alice")
+	wiki, shop := o.register(Registration{Group: "staff"}), o.register(Registration{})
 	expectDenied := func(b *tab) {
 		t.Helper()
 		if b.next == nil || b.next.Query().Get("error") != "access_denied" || b.next.Query().Has("code") ||

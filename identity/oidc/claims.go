@@ -214,7 +214,9 @@ func (p *Provider) releaseLocally(ctx context.Context, s *session, withProof boo
 	}
 	attributes := map[string]any{}
 	maps.Copy(attributes, who.Claims)
-	attributes["phone_number"] = who.Phone
+	if delete(attributes, "phone_number"); who.Phone != "" {
+		attributes["phone_number"] = who.Phone
+	}
 	if slices.Contains(s.Local.Claims, person.GroupsClaim) { // acceptReferral keeps them from other operators' apps.
 		if attributes[person.GroupsClaim], err = p.cfg.Persons.Groups(ctx, s.DID); err != nil {
 			return nil, err

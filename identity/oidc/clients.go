@@ -62,7 +62,7 @@ type Client struct {
 	Secret string `json:"client_secret,omitempty"` // only RegisterApp and RotateApp return it
 	Issuer string `json:"issuer"`
 	Registration
-	Admits       []string           `json:"admits"`                 // Operators, with the default and the app's own operator
+	Admits       []string           `json:"admits"`                 // Operators in effect, with the app's own
 	OverlapUntil time.Time          `json:"overlap_until,omitzero"` // when the last of its earlier credentials ends
 	Proof        site.Status        `json:"proof"`
 	Publish      []site.Publication `json:"publish,omitempty"` // what proves the app

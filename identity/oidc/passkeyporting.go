@@ -71,11 +71,13 @@ func (p *Provider) NewPortingLink(ctx context.Context, number, from string) (*Pa
 	if p.passkeys == nil || !phonePattern.MatchString(number) {
 		return nil, reason.New(reason.BadRequest, "the link needs a number in E.164 form, and an issuer with a host name")
 	}
-	if _, err := p.other(from); err != nil {
+	_, err := p.other(from)
+	if err := cmp.Or(err, p.checkDestination(p.cfg.Ledger.Operator())); err != nil {
 		return nil, err
 	}
 	m := move{Operator: from, Phone: number, Expires: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Millisecond)}
-	_, err := p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
+	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2)
+		ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
 		p.portingLinkID(number), m.Expires.UnixMilli())
 	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expires: m.Expires}, store.Wrap("storing the porting link", err)
 }
@@ -170,6 +172,9 @@ func (p *Provider) receiveMove(w http.ResponseWriter, r *http.Request) error {
 	var key login.Key
 	to, err := p.open(typeMove, r.FormValue("request"), &key)
 	if err := cmp.Or(err, key.Check()); err != nil {
+		return err
+	}
+	if err := p.checkDestination(to.Name); err != nil {
 		return err
 	}
 	m := move{Operator: to.Name, Key: &key, Expires: p.cfg.Now().Add(moveLifetime)}

@@ -34,10 +34,21 @@ func (p *Provider) identify(ctx context.Context, q phone.Query) (*phone.Identity
 	return &phone.Identity{DID: who.DID, Version: who.Version, Phone: who.Phone, Operator: p.cfg.Ledger.Operator()}, nil
 }
 
+// checkDestination returns reason.NumberNotHeld unless people can port to an operator.
+func (p *Provider) checkDestination(operator string) error {
+	if holds, err := p.numbers.HoldsRange(operator); holds || err != nil {
+		return err
+	}
+	return reason.New(reason.NumberNotHeld, "%s holds no number range, so nobody can port to it", operator)
+}
+
 // PortIn takes over another operator's subscriber, who has signed the request. See person.Service.PortIn. It returns
 // the old operator's refusal as it is, and reason.HomeUnavailable if that operator does not answer.
 func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Person, error) {
 	if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil {
+		return nil, err
+	}
+	if err := p.checkDestination(p.cfg.Ledger.Operator()); err != nil {
 		return nil, err
 	}
 	arrival := numbers.Request{Number: r.Phone, DID: r.DID}
@@ -45,7 +56,8 @@ func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Perso
 		var answer handover
 		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
 			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,
-			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch)
+			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch,
+			reason.NumberNotHeld)
 		return answer.Record, cmp.Or(err, p.numbers.CheckArrival(ctx, arrival))
 	})
 	if err != nil {
@@ -66,6 +78,9 @@ func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err 
 	}
 	if r.To != from.Name {
 		return out, reason.New(reason.PortingElsewhere, "")
+	}
+	if err := p.checkDestination(from.Name); err != nil {
+		return out, err
 	}
 	if r.NewPasskey != nil && !matches(digest(p.permit(&r)), r.Permit) {
 		return out, reason.New(reason.PortingNotSigned, "the person has not confirmed this number, operator and key")

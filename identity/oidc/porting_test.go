@@ -146,10 +146,11 @@ func TestPortingWithoutThePerson(t *testing.T) {
 	// The new operator does not rely on the old one's check.
 	var record []byte
 	expect(t, one.cfg.DB.QueryRow(`SELECT body FROM person_records WHERE did = $1`, alice.did).Scan(&record), reason.Accepted)
-	expect(t, errOf(two.cfg.Persons.PortIn(ctx, forged, nil, func(string) ([]byte, error) { return record, nil })), reason.PortingNotSigned)
+	fetch := func(string) ([]byte, error) { return record, nil }
+	expect(t, errOf(two.cfg.Persons.PortIn(ctx, forged, nil, fetch)), reason.PortingNotSigned)
 	// The ledger refuses a porting that the old operator has not released, and nothing stays behind.
 	unreleased := alice.porting(two, nil)
-	expect(t, errOf(two.cfg.Persons.PortIn(ctx, unreleased, nil, func(string) ([]byte, error) { return record, nil })), reason.PortingOutdated)
+	expect(t, errOf(two.cfg.Persons.PortIn(ctx, unreleased, nil, fetch)), reason.PortingOutdated)
 	if two.count("persons") != "0" {
 		t.Error("op-two has kept Alice")
 	}

@@ -65,7 +65,7 @@ func (p *Provider) page(h handler) http.Handler {
 			status, topic = http.StatusForbidden, "wrong-browser"
 		case reason.KeyCoolingOff, reason.PersonKeyLimit:
 			status, topic = http.StatusForbidden, "not-allowed"
-		case reason.PortingNotSigned, reason.PortingOutdated, reason.PhoneTaken:
+		case reason.PortingNotSigned, reason.PortingOutdated, reason.PhoneTaken, reason.NumberNotHeld:
 			topic = "not-ported"
 		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable, reason.WebhookQueueFull:
 			status, topic = http.StatusServiceUnavailable, "unavailable"

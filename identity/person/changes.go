@@ -29,7 +29,7 @@ const (
 
 // A Change is one event in the life of a subscriber or a number.
 type Change struct {
-	Person string `json:"person"` // a phone number or a DID; Recycled and Ported need a number
+	Person string `json:"person"` // a DID or an Enrolment.Handle; Recycled and Ported need a number
 	Event  string `json:"event"`
 	// Date is when the event happened. Only an Update without NewPhone may leave it out.
 	Date     time.Time      `json:"date,omitzero"`
@@ -46,10 +46,11 @@ func (c *Change) ends() bool {
 }
 
 func (c *Change) check(now time.Time) error {
+	named := strings.HasPrefix(c.Person, "did:") || localID(c.Person) != ""
 	switch {
 	case !c.ends() && c.Event != Update && c.Event != SIMChange:
 		return reason.New(reason.BadPersonData, "the event must be update, sim-change, termination, recycled or ported")
-	case !phonePattern.MatchString(c.Person) && (!strings.HasPrefix(c.Person, "did:") || c.Event == Recycled || c.Event == Ported):
+	case !phonePattern.MatchString(c.Person) && (!named || c.Event == Recycled || c.Event == Ported):
 		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
 	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims)+len(c.AddGroups)+len(c.RemoveGroups) > 0):
 		return reason.New(reason.BadPersonData, "an update needs a new number, a claim or a group; no other event does")
@@ -124,7 +125,8 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 	}
 	var eraseAt, since int64
 	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
-		WHERE did = $1 OR phone = $1`, st.Person), &st.result.DID, &st.phone, &eraseAt, &since)
+		WHERE did = $1 OR phone = $1 OR local_id = $2`, st.Person, localID(st.Person)),
+		&st.result.DID, &st.phone, &eraseAt, &since)
 	if err != nil {
 		return err
 	}
@@ -176,9 +178,15 @@ func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
 	if st.old, err = s.Get(ctx, st.result.DID); err != nil {
 		return err
 	}
+	if st.old.Phone == "" && (st.NewPhone != "" || st.Event == SIMChange) {
+		return reason.New(reason.BadPersonData, "a person with an id has neither a phone number nor a SIM")
+	}
+	if st.NewPhone != "" && !phonePattern.MatchString(st.NewPhone) {
+		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+	}
 	next := st.old.Record
 	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), mergeClaims(st.old.Claims, st.Claims)
-	if err := (&Enrolment{Phone: next.Phone, Claims: next.Claims}).CheckAttributes(); err != nil {
+	if err := checkClaims(next.Claims); err != nil {
 		return err
 	}
 	if st.NewPhone != "" && st.NewPhone != st.phone {

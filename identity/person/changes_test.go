@@ -102,7 +102,8 @@ func testRecycling(w *world) {
 	w.apply(recycled, reason.Accepted)
 	w.apply(person.Change{Person: alicePhone, Event: person.SIMChange, Date: w.daysAgo(100)}, reason.OutdatedEvent)
 	w.now = w.now.Add(person.ErasureDelay - time.Second)
-	if expect(w.t, "maintaining", w.Maintain(ctx), reason.Accepted); len(testkit.Must(w.List(ctx, person.Filter{Erasing: true}, "", 10))) != 1 {
+	expect(w.t, "maintaining", w.Maintain(ctx), reason.Accepted)
+	if len(testkit.Must(w.List(ctx, person.Filter{Erasing: true}, "", 10))) != 1 {
 		w.t.Error("the former owner was erased before the day was over")
 	}
 	w.now = w.now.Add(time.Second)

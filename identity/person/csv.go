@@ -17,8 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A CSVReader reads enrolments and changes from a CSV file. The first line names the columns: phone; event, date,
-// new_phone, to, add_groups and remove_groups, as in a Change; card, no_card, or public_key and proof in base64,
+// A CSVReader reads enrolments and changes from a CSV file. The first line names the columns: phone or id; event,
+// date, new_phone, to, add_groups and remove_groups, as in a Change; card, no_card, or public_key and proof in base64,
 // sim_changed_at and groups for an Enrolment; and one column for each claim. Spaces separate the names of groups.
 type CSVReader struct {
 	csv     *csv.Reader
@@ -47,8 +47,10 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 		return nil, reason.New(reason.BadPersonData, "reading the first line of the CSV file: %v", err)
 	}
 	has := func(name string) bool { return slices.Contains(c.columns, name) }
-	if !has("phone") || !has("event") && !has("card") && !has("no_card") && !(has("public_key") && has("proof")) {
-		return nil, reason.New(reason.BadPersonData, "the first line must name the column phone, and event, card, no_card, or public_key and proof, with commas between them")
+	complete := has("event") || has("card") || has("no_card") || has("public_key") && has("proof")
+	if !has("id") && !(has("phone") && complete) {
+		return nil, reason.New(reason.BadPersonData, "the first line must name the column id, or the column phone "+
+			"and event, card, no_card, or public_key and proof, with commas between them")
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {
@@ -83,6 +85,8 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Err = reason.New(reason.BadPersonData, "a birthdate has the form 1990-05-01")
 		case name == "phone":
 			row.Phone = field
+		case name == "id":
+			row.ID = field
 		case name == "event":
 			change.Event = field
 		case name == "date":
@@ -123,15 +127,17 @@ func (row *Row) classify(c Change, base64OK bool) error {
 	switch enrol := c.Event == "" || c.Event == "enrol"; {
 	case !enrol && (hasCard || hasKey || !row.SIMChangedAt.IsZero()), enrol && c.NewPhone+c.To != "":
 		return reason.New(reason.BadPersonData, "only an enrolment has a key or sim_changed_at, and it has no new_phone and no to")
+	case row.ID != "" && row.Phone != "":
+		return reason.New(reason.BadPersonData, "a line has either a phone number or an id")
 	case !enrol && row.Groups != nil, enrol && len(c.AddGroups)+len(c.RemoveGroups) > 0:
 		return reason.New(reason.BadGroup, "an enrolment has groups, and an update has add_groups and remove_groups")
 	case !enrol:
-		c.Person, c.Claims, row.Change = row.Phone, row.Claims, &c
+		c.Person, c.Claims, row.Change = row.Handle(), row.Claims, &c
 		if encoded, _ := json.Marshal(c); len(encoded) > 2*maxClaims {
 			return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
 		}
 		return nil
-	case !base64OK || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.NoCard == (hasCard || hasKey):
+	case !base64OK || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.keyless() == (hasCard || hasKey):
 		return reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64, or no_card set to true")
 	}
 	row.Date = c.Date

@@ -23,7 +23,10 @@ const MaxEnrolments = 2000
 
 // An Enrolment is a request to register a subscriber with their first key.
 type Enrolment struct {
-	Phone  string         `json:"phone"` // E.164
+	Phone string `json:"phone,omitempty"` // E.164
+	// ID replaces Phone for a person without a number. It is the organisation's own id for them, such as a customer
+	// number, and it implies NoCard.
+	ID     string         `json:"id,omitempty"`
 	Claims map[string]any `json:"claims,omitempty"`
 	Groups []string       `json:"groups,omitempty"`
 	// Date is when the person got the number. It is optional, and only serves to refuse a former owner.
@@ -37,11 +40,11 @@ type Enrolment struct {
 
 // checkKey verifies the proof of possession, if the request needs one.
 func (e *Enrolment) checkKey() error {
-	if !e.NoCard {
+	if !e.keyless() {
 		return e.verify(e.Phone)
 	}
 	if len(e.SPKI)+len(e.Proof) > 0 {
-		return reason.New(reason.BadPersonData, "no_card cannot be combined with a key")
+		return reason.New(reason.BadPersonData, "a person with no_card or an id is enrolled without a key")
 	}
 	return nil
 }
@@ -118,16 +121,16 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 // each call's request.
 func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enrolled) (calls []registry.Call, callers []int, err error) {
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
-		phones := map[string]bool{}
+		seen := map[string]bool{}
 		for i, r := range requests {
 			if results[i].Err != nil {
 				continue
 			}
-			if phones[r.Phone] {
-				results[i].Err = reason.New(reason.PhoneTaken, "the number occurs twice in the request")
+			if seen[r.Handle()] {
+				results[i].Err = reason.New(reason.PhoneTaken, "the number or id occurs twice in the request")
 				continue
 			}
-			phones[r.Phone] = true
+			seen[r.Handle()] = true
 			commitment, err := s.stageOne(ctx, tx, r, &results[i])
 			if err != nil {
 				return err
@@ -153,10 +156,13 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		}
 	}
 	var eraseAt int64
-	fresh := s.did(login.NewID())
-	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, phone, phone_since) VALUES ($1, $2, $3)
-		ON CONFLICT (phone) DO UPDATE SET phone = excluded.phone RETURNING did, erase_at`,
-		fresh, r.Phone, max(r.Date.UnixMilli(), 0)).Scan(&result.DID, &eraseAt)
+	fresh, unique := s.did(login.NewID()), "phone"
+	if r.ID != "" {
+		unique = "local_id"
+	}
+	err := tx.QueryRowContext(ctx, `INSERT INTO persons (did, `+unique+`, phone_since) VALUES ($1, $2, $3)
+		ON CONFLICT (`+unique+`) DO UPDATE SET phone = excluded.phone RETURNING did, erase_at`,
+		fresh, cmp.Or(r.ID, r.Phone), max(r.Date.UnixMilli(), 0)).Scan(&result.DID, &eraseAt)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +177,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		}
 	}
 	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
-	if !r.NoCard {
+	if !r.keyless() {
 		record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
 		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	}
@@ -199,7 +205,7 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	}
 	have, _ := json.Marshal(p.Claims)
 	want, _ := json.Marshal(r.Claims)
-	sameCard := p.Key(r.Key().ID()) != nil || r.NoCard && !p.HasCard()
+	sameCard := p.Key(r.Key().ID()) != nil || r.keyless() && !p.HasCard()
 	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
 		return reason.New(reason.PhoneTaken, "send an update for the same person, or report the number as recycled for another")
 	}

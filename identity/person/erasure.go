@@ -21,6 +21,7 @@ const releaseMemory = 2 * 365 * 24 * time.Hour
 type Summary struct {
 	DID       string    `json:"did"`
 	Phone     string    `json:"phone,omitempty"` // empty once the number has been recycled
+	ID        string    `json:"id,omitempty"`    // of a person without a number
 	Suspended bool      `json:"suspended,omitempty"`
 	EraseAt   time.Time `json:"erase_at,omitzero"`
 	Groups    []string  `json:"groups,omitempty"` // sorted
@@ -59,10 +60,11 @@ func (s *Service) Summary(ctx context.Context, did string) (Summary, error) {
 
 func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]Summary, error) {
 	columns := func(p *Summary) []any {
-		return []any{&p.DID, &p.Phone, &p.Suspended, store.Millis(&p.EraseAt), store.JSON(&p.Groups)}
+		return []any{&p.DID, &p.Phone, &p.ID, &p.Suspended, store.Millis(&p.EraseAt), store.JSON(&p.Groups)}
 	}
 	// A group's name needs no escaping in JSON.
-	list, err := store.Collect(ctx, s.cfg.DB, columns, `SELECT did, coalesce(phone, ''), suspended <> 0, erase_at,
+	list, err := store.Collect(ctx, s.cfg.DB, columns, `SELECT did, coalesce(phone, ''), coalesce(local_id, ''),
+		suspended <> 0, erase_at,
 		coalesce((SELECT '["' || string_agg(name, '","') || '"]' FROM person_groups g WHERE g.did = p.did), 'null')
 		FROM persons p WHERE `+where, args...)
 	for i, p := range list {
@@ -100,12 +102,13 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 	if err != nil {
 		return err
 	}
-	if p.Phone == "" {
+	if p.Phone == "" && p.ID == "" {
 		return reason.New(reason.PhoneTaken, "the person's number has been recycled; first give them a number with an update")
 	}
 	var wasSuspended int64
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
-		found, err := tx.Row(`UPDATE persons SET erase_at = 0 WHERE did = $1 AND phone = $2 AND erase_at > $3 RETURNING was_suspended`,
+		found, err := tx.Row(`UPDATE persons SET erase_at = 0
+			WHERE did = $1 AND coalesce(phone, '') = $2 AND erase_at > $3 RETURNING was_suspended`,
 			[]any{did, p.Phone, s.now().UnixMilli()}, &wasSuspended)
 		if err == nil && !found {
 			return reason.New(reason.BadRequest, "the person has no erasure that can be cancelled")

@@ -38,6 +38,8 @@ func (n *NewKey) key(phone string) (login.Key, error) {
 	switch p := n.Passkey; {
 	case (n.Card == nil) == (p == nil) || len(n.Name) > 100:
 		return login.Key{}, reason.New(reason.BadPersonData, "a new key is a card key or a passkey, with a name of at most 100 bytes")
+	case p == nil && phone == "": // Requests reach a card through its number.
+		return login.Key{}, reason.New(reason.BadPersonData, "a person without a number can have only passkeys")
 	case p == nil:
 		return n.Card.Key(), n.Card.verify(phone)
 	case p.Key.Kind != login.Passkey || len(p.CredentialID) == 0 || len(p.CredentialID) > 1023 || len(p.Credential) > 16<<10:

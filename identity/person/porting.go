@@ -71,8 +71,11 @@ func (r *Porting) Sign(card crypto.Signer) (err error) {
 }
 
 // checkPorting checks a request against the person's current record, and returns the only key that they will have at
-// the new operator. The signature comes first, so that a forged request reveals nothing about the record.
+// the new operator. The signature comes first, so that a forged request reveals nothing about a subscriber.
 func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
+	if p.Phone == "" {
+		return Key{}, reason.New(reason.NumberNotHeld, "a person without a number cannot port")
+	}
 	kind, message, signature := login.Card, r.Message(), r.Signature
 	if r.NewPasskey != nil {
 		kind, message, signature = login.Passkey, login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey), r.Endorsement

@@ -2,6 +2,7 @@ package person
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -32,7 +33,7 @@ func (p *Person) Seed() string { return hex.EncodeToString(deriver(p.salt)(255, 
 // A Record is the part of a person that the commitment covers.
 type Record struct {
 	Version      uint64         `json:"version"`
-	Phone        string         `json:"phone"`                   // E.164
+	Phone        string         `json:"phone,omitempty"`         // E.164; empty for a person with an id
 	Claims       map[string]any `json:"claims,omitempty"`        // OpenID Connect claims, such as name and birthdate
 	Keys         []Key          `json:"keys"`                    // oldest first
 	KeyChangedAt time.Time      `json:"key_changed_at"`          // when a key was last added or removed
@@ -149,13 +150,14 @@ var (
 // maxClaims is the size limit of a person's claims as JSON, in bytes.
 const maxClaims = 4 << 10
 
-// CheckAttributes validates the phone number, the claims and the groups. Its errors quote no personal data, because
-// errors may be logged.
+// CheckAttributes validates the phone number or the id, the claims and the groups. Its errors quote no personal data,
+// because errors may be logged.
 func (e *Enrolment) CheckAttributes() error {
-	if !phonePattern.MatchString(e.Phone) {
-		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
-	}
-	for name, value := range e.Claims {
+	return cmp.Or(e.checkHandle(), checkClaims(e.Claims), CheckGroups(e.Groups...))
+}
+
+func checkClaims(claims map[string]any) error {
+	for name, value := range claims {
 		if name == GroupsClaim {
 			return reason.New(reason.BadGroup, "groups are not a claim of the record; add the person to each group")
 		}
@@ -163,8 +165,8 @@ func (e *Enrolment) CheckAttributes() error {
 			return reason.New(reason.BadPersonData, "a claim needs a value, and a name of lower-case letters, digits and underscores")
 		}
 	}
-	if encoded, err := json.Marshal(e.Claims); err != nil || len(encoded) > maxClaims {
+	if encoded, err := json.Marshal(claims); err != nil || len(encoded) > maxClaims {
 		return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
 	}
-	return CheckGroups(e.Groups...)
+	return nil
 }

@@ -101,6 +101,24 @@ func (l *loginTest) testAppCommands() {
 	l.quorate("", 1, "unknown-app", "app", "show", id)
 }
 
+// testAccessCommands runs the commands of docs/guides/operator/access.md.
+func (l *loginTest) testAccessCommands() {
+	l.quorate("", 0, "op-one op-two", "app", "update", l.app.ID, "--operator", "op-two")
+	l.quorate("", 1, "op-two", "app", "update", l.app.ID, "--group", "staff")
+	l.quorate("", 0, "staff", "app", "update", l.app.ID, "--operator", "", "--group", "staff")
+	l.quorate("", 0, "op-one @mobile", "app", "update", l.app.ID, "--group", "")
+
+	l.quorate("", 2, "--id", "person", "enrol", "--id", "C-1042", "--card", l.file("never.card"))
+	l.quorate("", 0, "did:", "person", "enrol", "--id", "C-1042", "--name", "Erin Sun", "--group", "staff")
+	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "id:C-1042")
+	l.quorate("", 0, "changed", "person", "update", "id:C-1042", "--add-group", "admins", "--remove-group", "staff")
+	l.quorate("", 0, "admins", "person", "show", "id:C-1042")
+	l.quorate("", 0, "id:C-1042", "person", "list", "--group", "admins")
+	if out := l.quorate("", 0, "", "person", "list", "--group", "staff"); strings.Contains(out, "did:") {
+		l.t.Errorf("the group still has members:\n%s", out)
+	}
+}
+
 func testLogin(p *personTest) {
 	const carol, dave = "+8613700000001", "+8613700000002"
 	l, t := &loginTest{personTest: p}, p.t
@@ -117,6 +135,7 @@ func testLogin(p *personTest) {
 	p.expect("decoding", json.Unmarshal([]byte(registered), &l.app), reason.Accepted)
 	l.quorate("", 0, l.app.ID+"  Demo shop", "app", "list")
 	l.testAppCommands()
+	l.testAccessCommands()
 	l.quorate("", 1, "no request is waiting", "sim", "approve", "--card", p.file("c.card"), "--yes", "--wait", "1ms")
 	l.quorate("", 0, "did:", "person", "enrol", "--phone", "+8613700000003", "--no-card")
 	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "+8613700000003")

@@ -35,7 +35,8 @@ func newPerson() *cobra.Command {
 			"This suspends ARGS now. After a day, it deletes their data and deactivates their DID for good."),
 		newPersonRoute("cancel-erasure", "Cancel an erasure or a termination within a day"),
 		newAddKey(), newPasskeyLink(), newRemoveKey(), newPseudonym())
-	cmd.Long = "Manage the operator's subscribers. PERSON is a phone number such as +8613800000001, or a DID. See docs/guides/operator/persons.md."
+	cmd.Long = `Manage the operator's subscribers. PERSON is a phone number such as +8613800000001, a DID, or id:ID
+for a person without a number. See docs/guides/operator/persons.md.`
 	return cmd
 }
 
@@ -71,7 +72,11 @@ func printPerson(w io.Writer, v *persons.View) error {
 	if v.Record == nil {
 		return nil
 	}
-	line("phone", "%s", v.Phone)
+	if v.ID != "" {
+		line("id", "%s", v.ID)
+	} else {
+		line("phone", "%s", v.Phone)
+	}
 	if v.Unverified != "" {
 		line("unverified", "%s", v.Unverified)
 	}

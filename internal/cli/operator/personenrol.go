@@ -22,29 +22,32 @@ func newPersonEnrol() *cobra.Command {
 	var card, name string
 	var claims []string
 	cmd := &cobra.Command{
-		Use:   "enrol --phone NUMBER (--card CARD | --no-card) [--name NAME] [--claim NAME=VALUE]... [--sim-changed DATE]",
+		Use:   "enrol (--phone NUMBER (--card CARD | --no-card) | --id ID) [--name NAME] [--claim NAME=VALUE]...",
 		Short: "Enrol a subscriber",
 		Long: `Enrol a subscriber and print their DID. A card generates its key if it has none, and proves that it holds it. The ledger
 receives only a salted commitment. Running the command again is safe.
 
-A subscriber without the SIM applet is enrolled with --no-card, and then needs "quorate person passkey-link".
+A subscriber without the SIM applet is enrolled with --no-card, and then needs "quorate person passkey-link". So does a
+person without a phone number, who is enrolled with --id. Other commands then take id:ID as the person.
 
 To enrol many subscribers, use "quorate person import".`,
 		Example: "  quorate person enrol --phone +8613800000001 --card alice.card --name \"Alice Wang\"",
 	}
 	cmd.Flags().StringVar(&e.Phone, "phone", "", "the phone number in E.164 form")
+	cmd.Flags().StringVar(&e.ID, "id", "", "your own id for a person without a number, such as a customer number")
 	cmd.Flags().StringVar(&card, "card", "", esim.NameHelp)
 	cmd.Flags().BoolVar(&e.NoCard, "no-card", false, "enrol without a key, for a person who will use a passkey")
 	cmd.Flags().StringVar(&name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&claims, "claim", nil, "a claim that the person can release to apps; may be repeated")
 	cmd.Flags().StringArrayVar(&e.Groups, "group", nil, "a group that the person is in; may be repeated")
 	cli.TimeFlag(cmd, &e.SIMChangedAt, "sim-changed", "when the number last got a SIM, as YYYY-MM-DD or RFC 3339 (default: unknown)")
-	return cli.AdminCommand(cli.Require(cmd, "phone"), func(ctx context.Context, api *admin.Client, _ []string) (r persons.EnrolResult, err error) {
+	enrol := func(ctx context.Context, api *admin.Client, _ []string) (r persons.EnrolResult, err error) {
 		e.Claims, err = parseClaims(claims, name)
-		if err := cmp.Or(cli.ExactlyOne(cmd, "card", "no-card"), err, e.CheckAttributes()); err != nil {
+		flags := cmp.Or(cli.ExactlyOne(cmd, "phone", "id"), cli.ExactlyOne(cmd, "card", "no-card", "id"))
+		if err := cmp.Or(flags, err, e.CheckAttributes()); err != nil {
 			return r, input.Usage(err)
 		}
-		if !e.NoCard {
+		if card != "" {
 			if e.Possession, err = possession(card, e.Phone); err != nil {
 				return r, err
 			}
@@ -54,7 +57,8 @@ To enrol many subscribers, use "quorate person import".`,
 			return r, err
 		}
 		return results[0], results[0].Err()
-	}, cli.Line(func(r persons.EnrolResult) string { return r.DID }))
+	}
+	return cli.AdminCommand(cmd, enrol, cli.Line(func(r persons.EnrolResult) string { return r.DID }))
 }
 
 // readRow returns the next row, with the proof of its card.

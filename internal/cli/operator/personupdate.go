@@ -41,8 +41,9 @@ func newPersonUpdate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update PERSON [--claim NAME=VALUE]... [--add-group NAME] [--remove-group NAME] [--new-phone NUMBER]",
 		Short: "Change a person's claims, groups or number",
-		Long: `Change a person's claims, groups or number. Their DID and their sub at every app stay. The value null removes a
-claim. A new value sets the claim's flag, such as email_verified, to false, unless the command sets that too.`,
+		Long: `Change a person's claims, groups or number. Their DID and their sub at every app stay.
+The value null removes a claim. A new value sets the claim's flag, such as email_verified, to false, unless the
+command sets that too.`,
 		Example: "  quorate person update +8613800000001 --claim email=alice@example.org --claim nickname=null",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -113,9 +114,11 @@ func newPersonList() *cobra.Command {
 		Example: "  quorate person list --erasing"}
 	cmd.Flags().BoolVar(&in.Erasing, "erasing", false, "list only those whose erasure can be cancelled")
 	cmd.Flags().StringVar(&in.Group, "group", "", "list only the members of this group")
-	return listCommand(cmd, persons.Path+"list", &in, []string{"DID", "NUMBER", "SUSPENDED", "ERASED AT", "GROUPS"},
+	return listCommand(cmd, persons.Path+"list", &in,
+		[]string{"DID", "NUMBER OR ID", "SUSPENDED", "ERASED AT", "GROUPS"},
 		func(p person.Summary) []any {
-			return []any{p.DID, p.Phone, p.Suspended, timeCell(p.EraseAt), strings.Join(p.Groups, " ")}
+			handle := (&person.Enrolment{Phone: p.Phone, ID: p.ID}).Handle()
+			return []any{p.DID, handle, p.Suspended, timeCell(p.EraseAt), strings.Join(p.Groups, " ")}
 		})
 }
 

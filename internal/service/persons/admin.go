@@ -66,7 +66,7 @@ func (r EnrolResult) Err() error {
 
 // A Request is the body of every other route.
 type Request struct {
-	Person    string             `json:"person"`              // a DID or a phone number
+	Person    string             `json:"person"`              // a DID or a person.Enrolment.Handle
 	NewKey    *person.NewKey     `json:"new_key,omitempty"`   // for add-key
 	KeyID     string             `json:"key_id,omitempty"`    // for remove-key
 	Contract  string             `json:"contract,omitempty"`  // for add-pseudonym and remove-pseudonym
@@ -76,6 +76,7 @@ type Request struct {
 // A View is the answer to a Request: the person after the change. The route erase leaves the record out.
 type View struct {
 	DID    string `json:"did"`
+	ID     string `json:"id,omitempty"` // of a person without a number
 	Status string `json:"status"`
 	*person.Record
 	Groups     []string           `json:"groups,omitempty"`
@@ -97,7 +98,8 @@ func Route(path, action, summary string, revokes bool) admin.Route {
 func (a api) mount(env *component.Env) {
 	admin.Add(env.Admin, Route(Path+"enrol", "person.enrol", "Enrol subscribers.", false), a.enrol)
 	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Suspend a subscriber, and erase them after a day.", true), a.erase)
-	admin.Add(env.Admin, Route(Path+"update", "person.update", "Change claims, groups and numbers, and report events.", true), a.update)
+	admin.Add(env.Admin, Route(Path+"update", "person.update",
+		"Change claims, groups and numbers, and report events.", true), a.update)
 	admin.Add(env.Admin, Route(Path+"list", "person.list", "List the subscribers.", false), a.list)
 	for verb, summary := range map[string]string{
 		"show": "Show a subscriber.", "suspend": "Stop a subscriber's logins.", "resume": "End a subscriber's suspension.",
@@ -119,12 +121,12 @@ func (a api) mount(env *component.Env) {
 	}
 }
 
-// Resolve returns the DID of a person who is named by a DID or a phone number, and makes it the request's target.
+// Resolve returns the DID of the person that a Request names, and makes it the request's target.
 func Resolve(ctx context.Context, service *person.Service, subject string) (did string, err error) {
 	if did = subject; strings.HasPrefix(subject, "did:") {
 		_, err = login.PersonID(subject)
 	} else {
-		did, err = service.DID(ctx, subject)
+		did, err = service.Find(ctx, subject)
 	}
 	if err != nil {
 		return "", err
@@ -167,7 +169,10 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 	pseudonyms, err1 := a.service.Pseudonyms(ctx, did)
 	summary, err2 := a.service.Summary(ctx, did)
 	view := &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms,
-		Groups: summary.Groups, EraseAt: summary.EraseAt}
+		ID: summary.ID, Groups: summary.Groups, EraseAt: summary.EraseAt}
+	if p.Phone == "" {
+		return view, cmp.Or(err1, err2)
+	}
 	if _, err = a.numbers.CheckOwn(ctx, did, p.Phone); numbers.Refused(err) {
 		view.Unverified, err = err.Error(), nil
 	}

@@ -38,14 +38,15 @@ type importBatch struct {
 	rows     []person.Row
 	update   UpdateRequest
 	enrol    EnrolRequest
-	enrolled map[string]bool // the numbers in enrol
+	enrolled map[string]bool // the handles in enrol
 	size     int
 }
 
 // add adds a row, unless the batch is full or the row must follow one of its enrolments.
 func (b *importBatch) add(row person.Row) bool {
 	const maxBytes = 900 << 10 // The admin API takes 1 MiB.
-	if b.size >= maxBytes || len(b.rows) == person.MaxEnrolments || row.Change != nil && (b.enrolled[row.Phone] || b.enrolled[row.Change.NewPhone]) {
+	follows := row.Change != nil && (b.enrolled[row.Handle()] || b.enrolled[row.Change.NewPhone])
+	if b.size >= maxBytes || len(b.rows) == person.MaxEnrolments || follows {
 		return false
 	}
 	if b.rows == nil {
@@ -56,7 +57,7 @@ func (b *importBatch) add(row person.Row) bool {
 		b.update.Changes = append(b.update.Changes, *row.Change)
 		encoded, _ = json.Marshal(row.Change)
 	} else if row.Err == nil {
-		b.enrol.Persons, b.enrolled[row.Phone] = append(b.enrol.Persons, row.Enrolment), true
+		b.enrol.Persons, b.enrolled[row.Handle()] = append(b.enrol.Persons, row.Enrolment), true
 		encoded, _ = json.Marshal(row.Enrolment)
 	}
 	b.size += len(encoded)

@@ -30,7 +30,7 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
 			app, err := provider.RegisterApp(ctx, r)
 			if err == nil {
-				admin.Target(ctx, "app:"+app.ID, fmt.Sprintf("origin=%s sector=%s", app.Origin, app.Sector), admission(app))
+				admin.Target(ctx, "app:"+app.ID, "origin="+app.Origin, "sector="+app.Sector, admission(app))
 			}
 			return app, err
 		})

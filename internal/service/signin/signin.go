@@ -116,9 +116,9 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
 		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
 			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			TrustEmailFrom: s.TrustEmailFrom,
-			Phones:         oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
-			Brand:          s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+			Phones: oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
+			Brand:  s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, TrustEmailFrom: s.TrustEmailFrom,
+			Trail: env.Trail, Logger: env.Logger, Now: env.Now})
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,8 @@
 
 CREATE TABLE persons (
     did           TEXT PRIMARY KEY,
-    phone         TEXT UNIQUE,               -- NULL once the number has been recycled
+    phone         TEXT UNIQUE,               -- NULL once the number has been recycled, or if there is a local_id
+    local_id      TEXT UNIQUE,               -- the organisation's own id of a person without a number
     phone_since   BIGINT NOT NULL DEFAULT 0, -- when the person got the number, if that is known
     suspended     BIGINT NOT NULL DEFAULT 0, -- 1 stops logins even before the ledger has the suspension
     erase_at      BIGINT NOT NULL DEFAULT 0, -- when a scheduled erasure is carried out
