@@ -161,7 +161,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 			return nil, reason.New(reason.BadOpening, "the opening is for log %d, but its block is in log %d", b.Opening.Decoded.Log, h.Log)
 		}
 	}
-	work := uint64(0)
+	var work, weight uint64
 	for i := range w.Txs {
 		p, err := w.Txs[i].parse(ForLedger)
 		if err == nil && w.Txs[i].size() > MaxSubmission {
@@ -170,7 +170,10 @@ func ParseBlock(raw []byte) (*Block, error) {
 		if err != nil {
 			return nil, fmt.Errorf("transaction %d: %w", i, err)
 		}
-		b.Txs, work = append(b.Txs, p), work+p.Tx.TotalWork()
+		b.Txs, work, weight = append(b.Txs, p), work+p.Tx.TotalWork(), weight+p.Weight()
+	}
+	if weight > MaxBlockWeight {
+		return nil, reason.New(reason.TooLarge, "the block's signature weight is %d, at most %d", weight, MaxBlockWeight)
 	}
 	if work > contract.MaxBlockWork {
 		return nil, reason.New(reason.TooLarge, "the block declares %d units of work, at most %d", work, contract.MaxBlockWork)

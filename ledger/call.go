@@ -94,8 +94,7 @@ func (c *Call) SignatureWork() (work uint64) {
 		return 0
 	}
 	for _, s := range c.Signed.Signatures {
-		a, _ := profile.ByCOSE(s.Alg)
-		work += max(a.Cost, 1) * contract.SignatureWork
+		work += profile.COSEWeight(s.Alg, s.Signature) * contract.SignatureWork
 	}
 	return work
 }

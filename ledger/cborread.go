@@ -148,11 +148,18 @@ func (t *Tx) decode(data []byte) bool {
 	r.fixed(t.Nonce[:])
 	r.expect(7)
 	t.Bodies = r.hashes()
-	if t.Work = 0; pairs == 8 {
-		r.expect(8)
-		t.Work = r.uint()
+	fields := uint64(7)
+	optional := func(key byte) (value uint64) {
+		if len(r.rest) > 0 && r.rest[0] == key {
+			r.expect(key)
+			value, fields = r.uint(), fields+1
+			r.bad = r.bad || value == 0
+		}
+		return value
 	}
-	return r.done() && mode == uint64(t.Mode) && (pairs == 7 || t.Work != 0)
+	t.Work = optional(8)
+	t.Weight = optional(9)
+	return r.done() && mode == uint64(t.Mode) && pairs == fields
 }
 
 func (h *Header) decode(data []byte) bool {

@@ -122,12 +122,13 @@ type OrganisationChange struct {
 	Admins       []Admin   `cbor:"9,keyasint,omitempty"`  // the complete new list of admin keys; requires AdminM
 	AdminM       uint64    `cbor:"10,keyasint,omitempty"` // the new number of admin signatures required
 	SM2          *bool     `cbor:"11,keyasint,omitempty"`
+	AllowanceMiB *uint64   `cbor:"12,keyasint,omitempty"` // 0 returns to the default
 }
 
 // Granted reports whether c changes anything other than the admin keys. Such changes need a vote.
 func (c *OrganisationChange) Granted() bool {
 	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil || c.LegacyRSA != nil ||
-		c.SM2 != nil || c.State != nil
+		c.SM2 != nil || c.State != nil || c.AllowanceMiB != nil
 }
 
 // An Admin is an admin key in an [OrganisationChange]. A key that is new to the organisation needs a proof of

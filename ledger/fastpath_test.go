@@ -148,7 +148,9 @@ func TestFastDecodingMatchesCodec(t *testing.T) {
 func randomBlock(r *rand.Rand) (tx Tx, env envelope, b blockWire) {
 	number := func() uint64 { return r.Uint64() >> r.IntN(64) }
 	octets := func() []byte { return make([]byte, r.IntN(30)) }
-	tx = Tx{Version: number(), Work: number(), Expires: Millis(number()), Mode: Mode(number()), Signers: make([]Hash, r.IntN(3)), Bodies: make([]Hash, r.IntN(30))}
+	tx = Tx{Version: number(), Work: number(), Weight: number(),
+		Expires: Millis(number()), Mode: Mode(number()),
+		Signers: make([]Hash, r.IntN(3)), Bodies: make([]Hash, r.IntN(30))}
 	env = envelope{Protected: octets(), Payload: octets()}
 	for range r.IntN(4) {
 		env.Signatures = append(env.Signatures, coseSignature{Protected: octets(), Signature: octets()})

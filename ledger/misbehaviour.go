@@ -214,14 +214,17 @@ func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.E
 	if k.channel != (Hash{}) && k.channel != channel {
 		return nil, reason.New(reason.EvidenceOfNobody, "it belongs to another channel")
 	}
+	tried := map[Hash]bool{} // A key is in many sets, and the report's weight pays for trying it once.
 	for _, set := range sets {
 		for i := range set.Members {
 			m := &set.Members[i]
-			if k.signed(set, m) {
+			key := Sum(m.Keys[k.purpose])
+			if !tried[key] && k.signed(set, m) {
 				fact := k.fact
-				fact.Member, fact.Key = m.Number, Sum(m.Keys[k.purpose])
+				fact.Member, fact.Key = m.Number, key
 				return &fact, nil
 			}
+			tried[key] = true
 		}
 	}
 	return nil, reason.New(reason.EvidenceOfNobody, "")

@@ -19,8 +19,8 @@ type Offer struct {
 	signed  []*coseSignature // in the order of Tx.Signers; nil for a missing signature
 }
 
-// NewOffer returns an unsigned offer for the keys whose ids are in signers. It fills in the version, signers and body
-// digests of tx.
+// NewOffer returns an unsigned offer for the keys whose ids are in signers. It fills in the version, signers, weight
+// and body digests of tx.
 func NewOffer(tx Tx, bodies [][]byte, signers []Hash) *Offer {
 	return newOffer(tx, bodies, signers, ForLedger)
 }
@@ -30,6 +30,9 @@ func newOffer(tx Tx, bodies [][]byte, signers []Hash, p Purpose) *Offer {
 	tx.Signers = slices.SortedFunc(slices.Values(signers), func(a, b Hash) int { return bytes.Compare(a[:], b[:]) })
 	for _, b := range bodies {
 		tx.Bodies = append(tx.Bodies, Sum(b))
+	}
+	if genesis := tx.Channel == (Hash{}); tx.Weight == 0 && !genesis {
+		tx.Weight = Weight(bodies...)
 	}
 	return &Offer{Tx: tx, Bodies: bodies, payload: Encode(&tx), purpose: p, signed: make([]*coseSignature, len(signers))}
 }

@@ -144,6 +144,28 @@ type Organisation struct {
 	QuotaTotal uint64   `cbor:"8,keyasint"`            // publications in total
 	LegacyRSA  bool     `cbor:"9,keyasint,omitempty"`  // may publish RSA 2048
 	SM2        bool     `cbor:"10,keyasint,omitempty"` // may publish SM2 keys and signatures
+	// AllowanceMiB is the allowance that the members granted, in MiB a day. 0 selects the default.
+	AllowanceMiB uint64 `cbor:"11,keyasint,omitempty"`
+}
+
+// ObserverRoles are the roles that carry no privileges that others rely on.
+const ObserverRoles = RoleRegulator | RoleRelyingParty
+
+// Observer reports whether the organisation has only observer roles, and no profile.
+func (o *Organisation) Observer() bool { return o.Roles&^ObserverRoles == 0 && len(o.Profiles) == 0 }
+
+// Allowance returns how many bytes each of the organisation's keys may add to the log in a day, besides certificates
+// and revocations. The default is 16 MiB, plus 1 KiB for each certificate of the daily quota unless the organisation is
+// an observer. The result is at most 1 TiB and 16 MiB.
+func (o *Organisation) Allowance() uint64 {
+	const base, perCertificate = 16 << 20, 1 << 10
+	switch {
+	case o.AllowanceMiB > 0:
+		return min(o.AllowanceMiB, 1<<20) << 20
+	case o.Observer():
+		return base
+	}
+	return base + perCertificate*min(o.QuotaDay, 1<<30)
 }
 
 // Namespace types.

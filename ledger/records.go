@@ -180,7 +180,7 @@ type ByteCount struct {
 func (c ByteCount) At(now Millis, allowance uint64) uint64 {
 	const day = 24 * 60 * 60
 	elapsed := max(uint64(now/1000), c.Second) - c.Second
-	return c.Used - min(c.Used, allowance/day*elapsed)
+	return c.Used - min(c.Used, allowance/day*elapsed+allowance%day*elapsed/day)
 }
 
 // Add returns the count after adding bytes at a time.

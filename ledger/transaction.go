@@ -28,6 +28,9 @@ type Tx struct {
 	Bodies  []Hash   `cbor:"7,keyasint"` // SHA-256 of each operation body, in order
 	// Work is the work limit of each contract call. If it is set, the only signer is the service key that pays.
 	Work uint64 `cbor:"8,keyasint,omitempty"`
+	// Weight is the signature weight that the operations may use together, at most MaxWeight. If it is 0, [SignTx] and
+	// [NewOffer] set it to the [Weight] of the operations. Genesis declares none.
+	Weight uint64 `cbor:"9,keyasint,omitempty"`
 }
 
 // ID returns the transaction id.
@@ -113,7 +116,7 @@ type Signer interface {
 	SignCOSE(tbs []byte) ([]byte, error)
 }
 
-// SignTx fills in the version, signers and body digests of tx, and signs it with each of signers.
+// SignTx fills in the version, signers, weight and body digests of tx, and signs it with each of signers.
 func SignTx(tx Tx, bodies [][]byte, p Purpose, signers ...Signer) (*Submission, error) {
 	var ids []Hash
 	for _, s := range signers {
@@ -148,6 +151,11 @@ func ParseEnvelope(raw []byte, p Purpose) (*Envelope, error) {
 	}
 	if err := out.checkForm(&env, p); err != nil {
 		return nil, reason.New(reason.Malformed, "%v", err)
+	}
+	if out.Tx.Weight > MaxWeight || out.Weight() > MaxBlockWeight {
+		return nil, reason.New(reason.TooLarge, "the operations have a signature weight of %d (limit %d), and the "+
+			"signers add %d (limit %d together); submit fewer operations at a time",
+			out.Tx.Weight, MaxWeight, out.Weight()-out.Tx.Weight, MaxBlockWeight)
 	}
 	return out, nil
 }

@@ -16,6 +16,7 @@ const (
 	Reserved         Code = 21
 	WrongSigners     Code = 22
 	NotACertificate  Code = 23
+	WeightExceeded   Code = 24
 )
 
 var transactions = []Reason{
@@ -33,4 +34,6 @@ var transactions = []Reason{
 	{Reserved, "reserved", "This form is reserved and not accepted."},
 	{WrongSigners, "wrong-signers", "The operation requires different signers."},
 	{NotACertificate, "not-a-certificate", "The data sent as a certificate is not one DER certificate. The node did not store or forward it."},
+	{WeightExceeded, "weight-exceeded",
+		"The signatures of the operations weigh more than the transaction declares. Declare their whole weight."},
 }

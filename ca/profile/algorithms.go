@@ -60,7 +60,7 @@ type Algorithm struct {
 	// 8230, RFC 9964). SM2 has no registered number, so it has one for private use.
 	COSE          int64
 	SignatureSize int    // of such a signature in bytes; for RSA, the largest
-	Cost          uint64 // of verifying and storing such a signature, as a multiple of P-256's
+	Cost          uint64 // of verifying and storing such a signature, as a multiple of P-256's; see COSEWeight
 	Certificates  SigAlg // what Quorate signs certificates and CMP messages with
 
 	transactions SigAlg
@@ -75,7 +75,7 @@ func Algorithms() [MLDSA87]Algorithm {
 		{P384, "P-384", "p384", keyP384, -35, 96, 8, ECDSAWithSHA384, ECDSAWithSHA384, familyECDSA, ledgerKeys},
 		{Ed25519, "Ed25519", "ed25519", keyEd25519, -8, 64, 1, Ed25519Sig, Ed25519Sig, familyEd25519, ledgerKeys},
 		{RSA, "RSA", "rsa3072", keyRSA, -37, maxModulus / 8, 8, RSAPKCS1SHA256, RSAPSSSHA256, familyRSA, ledgerKeys},
-		{P521, "P-521", "p521", keyP521, -36, 132, 24, ECDSAWithSHA512, ECDSAWithSHA512, familyECDSA, certifiedKeys},
+		{P521, "P-521", "p521", keyP521, -36, 132, 40, ECDSAWithSHA512, ECDSAWithSHA512, familyECDSA, certifiedKeys},
 		{SM2, "SM2", "sm2", keySM2, -65537, 64, 4, SM2WithSM3, SM2WithSM3, familySM2, selfIssuedKeys},
 		{MLDSA44, "ML-DSA-44", "mldsa44", idMLDSA + "\x11", -48, 2420, 4, MLDSA44Sig, MLDSA44Sig, familyMLDSA, ledgerKeys},
 		{MLDSA65, "ML-DSA-65", "mldsa65", idMLDSA + "\x12", -49, 3309, 6, MLDSA65Sig, MLDSA65Sig, familyMLDSA, ledgerKeys},

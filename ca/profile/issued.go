@@ -70,7 +70,9 @@ func (c *Certificate) NamesIssuer(subject, keyID []byte) *reason.Error {
 }
 
 // IssuedBy reports whether key signed the certificate.
-func (c *Certificate) IssuedBy(key *PublicKey) bool { return key.Verify(c.SigAlg, c.TBS, c.Signature) }
+func (c *Certificate) IssuedBy(key *PublicKey) bool {
+	return !c.tooLight(key) && key.Verify(c.SigAlg, c.TBS, c.Signature)
+}
 
 // issuedExtension reads one extension of a certificate that a CA issued.
 func (c *Certificate) issuedExtension(oid OID, critical bool, value *der) {

@@ -68,10 +68,10 @@ type otherName struct {
 // key at some time, but not who has it now.
 func (c *Certificate) CheckSelfSignature() error {
 	var valid bool
-	if c.SigAlg == ECDSAWithSHA256 && c.SigAlg.fits(c.Key.Kind) {
+	if c.SigAlg == ECDSAWithSHA256 && c.Key.Kind == P256 {
 		valid = c.Key.verifyECDSA(c.TBSHash[:], c.Signature)
 	} else {
-		valid = c.Key.Verify(c.SigAlg, c.TBS, c.Signature)
+		valid = c.IssuedBy(c.Key)
 	}
 	if !valid {
 		return reason.New(reason.SelfSignature, "%s", c.SigAlg)

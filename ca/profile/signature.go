@@ -92,6 +92,8 @@ func (k *PublicKey) Verify(alg SigAlg, msg, sig []byte) bool {
 		return k.verifySM2(msg, sig)
 	case s.family == familyMLDSA:
 		return len(sig) == k.Kind.Algorithm().SignatureSize && mldsa.Verify(k.mldsa(), msg, sig, nil) == nil
+	case len(sig) != k.rsa.Size(): // Package rsa notices this only after it has prepared the modulus.
+		return false
 	case s.identifier != "":
 		return rsa.VerifyPKCS1v15(k.rsa, s.hash, s.input(msg), sig) == nil
 	case alg == RSAPSSSHA256:

@@ -78,7 +78,8 @@ func (b *bench) create() error {
 		return err
 	}
 	for i := range g.Organisations {
-		if o := &g.Organisations[i]; o.LineKeys > 0 {
+		o := &g.Organisations[i]
+		if o.AllowanceMiB = 1 << 20; o.LineKeys > 0 {
 			o.QuotaDay, o.QuotaTotal = 1e9, 1e9
 		}
 	}

@@ -162,7 +162,8 @@ func TestServiceKey(t *testing.T) {
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
 	w.wantGauge(node, quota, "cas_in_use main/op-one", 1.0/ledger.MaxCAs)
 	w.wantGauge(node, quota, "cas_total main/op-one", 1.0/ledger.MaxCARecords)
-	for _, allowance := range []string{"organisation_bytes main/op-one", "leader_bytes main"} {
+	for _, allowance := range []string{"organisation_bytes main/op-one", "device_bytes main/op-one",
+		"member_bytes main/ca-a", "leader_bytes main"} {
 		if series := gauges(node, quota); !slices.Contains(slices.Collect(maps.Keys(series)), allowance) {
 			t.Errorf("%s is not among %v", allowance, series)
 		}

@@ -15,9 +15,10 @@ import (
 
 // A slice leaves room in its transaction for the manifest and for the signatures of an uploader and admins.
 const (
-	maxSliceBytes = ledger.MaxSubmission - profile.MaxSignature - ledger.SignatureRoom
-	maxSliceItems = ledger.MaxOperations - 1
-	itemOverhead  = 96 // an operation's encoding, the CA's id and the digest in the envelope
+	maxSliceBytes  = ledger.MaxSubmission - profile.MaxSignature - ledger.SignatureRoom
+	maxSliceItems  = ledger.MaxOperations - 1
+	maxSliceWeight = ledger.MaxWeight - 8 // No line key's signature weighs more than 8.
+	itemOverhead   = 96                   // an operation's encoding, the CA's id and the digest in the envelope
 )
 
 // WriterConfig says who signs a batch.
@@ -41,7 +42,8 @@ type Writer struct {
 // openSlice collects the items of one profile and CA.
 type openSlice struct {
 	slice
-	size int
+	size   int
+	weight uint64
 }
 
 // NewWriter starts a batch file.
@@ -100,13 +102,13 @@ func (w *Writer) add(it Item, kind slice) error {
 	if i < 0 {
 		i, w.open = len(w.open), append(w.open, &openSlice{slice: kind})
 	}
-	s, size := w.open[i], len(it.DER)+itemOverhead
-	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes {
+	s, size, weight := w.open[i], len(it.DER)+itemOverhead, profile.CertificateWeight(it.DER)
+	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes || s.weight+weight > maxSliceWeight {
 		if err := w.flush(s); err != nil {
 			return err
 		}
 	}
-	s.Items, s.size = append(s.Items, it), s.size+size
+	s.Items, s.size, s.weight = append(s.Items, it), s.size+size, s.weight+weight
 	w.count++
 	return nil
 }
@@ -135,7 +137,7 @@ func (w *Writer) flush(s *openSlice) error {
 	}
 	s.Alg, s.Signature = m.Alg, m.Signature
 	err := w.frame(s.slice)
-	s.Items, s.size = s.Items[:0], 0
+	s.Items, s.size, s.weight = s.Items[:0], 0, 0
 	return err
 }
 

@@ -63,10 +63,11 @@ type OrgForm struct {
 	Roles        []string `json:"roles"`         // member, vendor, operator, regulator, relying-party
 	AdminsNeeded uint64   `json:"admins_needed"` // how many admin keys must sign
 	Profiles     []string `json:"profiles,omitempty"`
-	QuotaDay     uint64   `json:"quota_day,omitempty"`   // publications per UTC day
-	QuotaTotal   uint64   `json:"quota_total,omitempty"` // publications in total
-	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`  // allow RSA 2048
-	SM2          bool     `json:"sm2,omitempty"`         // allow SM2 keys and signatures
+	QuotaDay     uint64   `json:"quota_day,omitempty"`     // publications per UTC day
+	QuotaTotal   uint64   `json:"quota_total,omitempty"`   // publications in total
+	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`    // allow RSA 2048
+	SM2          bool     `json:"sm2,omitempty"`           // allow SM2 keys and signatures
+	AllowanceMiB uint64   `json:"allowance_mib,omitempty"` // see ledger.Organisation.Allowance
 }
 
 type genesisOrg struct {
@@ -308,7 +309,7 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens", o.Name)
 	}
 	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
-		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, Profiles: []uint64{}}
+		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB, Profiles: []uint64{}}
 	for _, r := range o.Roles {
 		bit, ok := ledger.RoleByName(r)
 		if !ok {

@@ -60,6 +60,7 @@ type organisationChangeForm struct {
 	QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 	LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
 	SM2          *bool     `json:"sm2,omitempty"`
+	AllowanceMiB *uint64   `json:"allowance_mib,omitempty"`
 	State        string    `json:"state,omitempty"`
 	Admins       []string  `json:"admins,omitempty"`        // files for ReadAdmin
 	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // required with Admins
@@ -74,7 +75,7 @@ func (form *organisationChangeForm) encode(f *Encoder) ([]byte, error) {
 		return nil, err
 	}
 	c := ledger.OrganisationChange{Organisation: org, LegalName: form.LegalName, QuotaDay: form.QuotaDay, QuotaTotal: form.QuotaTotal,
-		LegacyRSA: form.LegacyRSA, SM2: form.SM2, AdminM: form.AdminsNeeded}
+		LegacyRSA: form.LegacyRSA, SM2: form.SM2, AllowanceMiB: form.AllowanceMiB, AdminM: form.AdminsNeeded}
 	if form.Roles != nil {
 		c.Roles = new(uint64)
 		for _, r := range *form.Roles {

@@ -72,9 +72,10 @@ func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]b
 // fitting returns how many of the bodies fit in one transaction, and at least one.
 func fitting(bodies [][]byte) int {
 	const header = 3 // the CBOR length of a body
-	room := ledger.MaxSubmission - ledger.MaxEnvelope - 16
+	room, weight := ledger.MaxSubmission-ledger.MaxEnvelope-16, uint64(0)
 	for i, body := range bodies {
-		if room -= len(body) + header; i > 0 && room < 0 {
+		room, weight = room-len(body)-header, weight+ledger.Weight(body)
+		if i > 0 && (room < 0 || weight > ledger.MaxWeight) {
 			return i
 		}
 	}
@@ -115,6 +116,9 @@ func (f *File) add(part *ledger.Offer) error {
 	}
 	if tx.Work != ledger.ProposalWork(part.Bodies) {
 		return reason.New(reason.OfferUnsupported, "the transaction pays for contract calls")
+	}
+	if needed := ledger.Weight(part.Bodies...); tx.Weight != needed {
+		return reason.New(reason.OfferUnsupported, "the transaction declares a weight of %d, not %d", tx.Weight, needed)
 	}
 	for _, body := range part.Bodies {
 		if plan := layout.ParsePlan(body); plan != nil {

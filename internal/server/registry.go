@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -83,19 +82,10 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	if err != nil {
 		return err
 	}
-	used := map[ledger.OrgID]uint64{} // by each organisation's fullest key or account
-	err = eachRecord(ctx, reader, ledger.RecordUsage, func(key []byte, u *ledger.Usage) error {
-		if account, ok := bytes.CutPrefix(key, []byte(state.AllowancePrefix)); ok && orgs[ledger.OrgID(account)] != nil {
-			id := ledger.OrgID(account)
-			used[id] = max(used[id], u.Bytes.At(ledger.MillisOf(now), state.Allowance(orgs[id].QuotaDay)))
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
 	for id, org := range orgs {
-		r.quotas = append(r.quotas, daemon.Quota{Kind: "organisation_bytes", Name: name(org), Used: used[id], Limit: state.Allowance(org.QuotaDay)})
+		if err := add(quota.OfAllowances(ctx, reader, id, org, name(org), now)); err != nil {
+			return err
+		}
 	}
 	var record ledger.ChannelRecord
 	if _, err := get.Into(ledger.RecordChannel, nil, &record); err != nil {

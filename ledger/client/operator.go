@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -88,7 +89,7 @@ func (it *Issuance) activates() bool {
 func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcome, err error) {
 	const perOperation = 192 // an operation's bytes in a submission, without the certificate
 	for len(items) > 0 {
-		n, operations, size := 0, 0, ledger.SignatureRoom
+		n, operations, size, weight := 0, 0, ledger.SignatureRoom, uint64(0)
 		for ; n < len(items); n++ {
 			more := 1
 			if items[n].activates() {
@@ -98,7 +99,8 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 				size += len(f.SPKI) + len(f.Name())
 			}
 			operations, size = operations+more, size+more*perOperation+len(items[n].Certificate)
-			if n > 0 && (operations > ledger.MaxOperations || size > ledger.MaxSubmission) {
+			weight += profile.CertificateWeight(items[n].Certificate)
+			if n > 0 && (operations > ledger.MaxOperations || size > ledger.MaxSubmission || weight > ledger.MaxWeight) {
 				break
 			}
 		}

@@ -56,15 +56,16 @@ const perItem = 64
 // Batches splits items, in order, into groups that each fit in one transaction.
 func Batches(items []Item) (out [][]Item) {
 	var run []Item
-	size := ledger.SignatureRoom
+	size, weight := ledger.SignatureRoom, uint64(0)
 	for _, it := range items {
-		n := max(len(it.DER), len(it.Body)) + perItem
-		if len(run) > 0 && (size+n > ledger.MaxSubmission || len(run) == ledger.MaxOperations) {
+		n, w := max(len(it.DER), len(it.Body))+perItem, max(profile.CertificateWeight(it.DER), ledger.Weight(it.Body))
+		full := size+n > ledger.MaxSubmission || weight+w > ledger.MaxWeight || len(run) == ledger.MaxOperations
+		if full && len(run) > 0 {
 			out = append(out, run)
-			run, size = nil, ledger.SignatureRoom
+			run, size, weight = nil, ledger.SignatureRoom, 0
 		}
 		run = append(run, it)
-		size += n
+		size, weight = size+n, weight+w
 	}
 	if len(run) > 0 {
 		out = append(out, run)

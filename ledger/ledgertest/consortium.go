@@ -238,11 +238,13 @@ type TxOptions struct {
 	Expires time.Time    // default: an hour after now
 	Purpose ledger.Purpose
 	Work    uint64 // the work limit of each operation; default: what the proposals need
+	Weight  uint64 // the declared signature weight; default: what the operations need
 }
 
 // Tx returns an encoded transaction, signed by the named keys.
 func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...string) []byte {
 	tx := ledger.Tx{Channel: c.Channel, Expires: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: cmp.Or(o.Work, ledger.ProposalWork(bodies))}
+	tx.Weight = o.Weight
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
 	if o.Channel != nil {
 		tx.Channel = *o.Channel

@@ -13,7 +13,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
-	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -56,15 +55,15 @@ func TestByteAllowance(t *testing.T) {
 	revoke, resume := change(1, ledger.Revoke, ledger.Cessation), change(0, ledger.Resume, ledger.RemoveFromCRL)
 	expect("a suspension", reason.Accepted, change(0, ledger.Suspend, ledger.CertificateHold))
 
-	var quota uint64
+	var allowance uint64
 	err = node.EditRecords(t.Context(), n, ledger.RecordOrg, func(o *ledger.OrgRecord) {
 		if o.Name == "acme-cells" {
-			quota = o.QuotaDay
+			allowance = o.Allowance()
 		}
 	})
 	if err = cmp.Or(err, node.EditRecords(t.Context(), n, ledger.RecordUsage, func(u *ledger.Usage) {
 		if u.Bytes.Used > 0 {
-			u.Bytes.Used = state.Allowance(quota) + 100_000
+			u.Bytes.Used = allowance + 100_000
 		}
 	}), n.Close()); err != nil {
 		t.Fatal(err)

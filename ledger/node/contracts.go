@@ -134,6 +134,15 @@ func (p *parseCache) work(raw []byte) uint64 {
 	return tx.Tx.TotalWork()
 }
 
+// weight returns a transaction's signature weight.
+func (p *parseCache) weight(raw []byte) uint64 {
+	tx, err := p.submission(raw)
+	if err != nil {
+		return 0
+	}
+	return tx.Weight()
+}
+
 // Contract implements state.Facts.
 func (f *factCache) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
 	return f.contracts.Load(name, hash, source)

@@ -184,9 +184,10 @@ func (f *factCache) done(tx *ledger.Parsed) {
 func (f *factCache) warm(tx *ledger.Parsed) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
-	for range min(runtime.NumCPU(), len(tx.Bodies)) {
+	covered := tx.Covered()
+	for range min(runtime.NumCPU(), covered) {
 		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(tx.Bodies)); i = next.Add(1) - 1 {
+			for i := next.Add(1) - 1; i < int64(covered); i = next.Add(1) - 1 {
 				digest := tx.Tx.Bodies[i]
 				x := f.Operation(digest, tx.Bodies[i])
 				f.warmCall(&tx.Tx, x.Args)

@@ -262,7 +262,8 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 		return nil, nil, err
 	}
 	dir := path.Join(n.cfg.Dir, layout.OrdererOf(log))
-	pool := order.PoolConfig{Classify: n.parsed.classify, Work: n.parsed.work, Account: n.poolAccount, Pause: n.pauseCalls}
+	pool := order.PoolConfig{Classify: n.parsed.classify, Work: n.parsed.work, Weight: n.parsed.weight,
+		Account: n.poolAccount, Pause: n.pauseCalls}
 	failed := func(err error) { _ = n.fail(err) }
 	var start order.App = app{n: n, log: log, start: from.start}
 	if n.cfg.orders != nil {

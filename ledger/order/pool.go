@@ -28,8 +28,11 @@ const (
 	blockTxs = ledger.MaxUnlogged
 )
 
-// maxBacklog is the contract work that one submitter may have waiting. A small transaction can declare the work of a
-// whole block, so the limits in bytes would allow a backlog of hours.
+// workPerWeight is the contract work that takes the same share of a block as one unit of signature weight.
+const workPerWeight = contract.MaxBlockWork / ledger.MaxBlockWeight
+
+// maxBacklog is the cost that one submitter may have waiting. A small transaction can declare the work or the weight of
+// a whole block, so the limits in bytes would allow a backlog of hours.
 const maxBacklog = 64 * contract.MaxBlockWork
 
 // PoolConfig configures a Pool.
@@ -38,6 +41,8 @@ type PoolConfig struct {
 	Submitter int                                           // bytes per submitter and lane; default 16 MiB
 	Classify  func(tx []byte) (submitter string, lane Lane) // required; must be fast and accept any input
 	Work      func(tx []byte) uint64                        // the contract work that a transaction declares; nil means none
+	// Weight returns a transaction's signature weight, at most ledger.MaxBlockWeight. nil means none.
+	Weight func(tx []byte) uint64
 	// Account names the party that a transaction's submitter belongs to, usually an organisation. It must be fast and accept
 	// any input. If it is nil, each submitter has its own account.
 	Account func(tx []byte) string
@@ -48,9 +53,9 @@ type PoolConfig struct {
 
 // Pool holds the transactions that wait for a block. Its size in bytes is bounded. It is safe for concurrent use.
 //
-// Accounts share contract work by start-time fair queueing, and the submitters of an account share its part in the same
-// way. So a backlog of calls delays only its own submitter, more keys gain an organisation nothing, and transactions
-// without work keep their order of arrival.
+// Accounts share contract work and signature weight by start-time fair queueing, and the submitters of an account share
+// its part in the same way. So a backlog delays only its own submitter, and more keys gain an organisation nothing. The
+// transactions of one submitter in one lane keep their order of arrival.
 //
 // An account can add to a lane only while it holds no more bytes than are still free. A few busy accounts therefore
 // leave room for the others.
@@ -62,6 +67,7 @@ type Pool struct {
 	arrived uint64            // the number of transactions that were ever added
 	work    uint64            // the contract work of the pooled transactions
 	yielded bool              // calls were left out of the last block in favour of revocations
+	crowded bool              // the urgent lane left too little weight in the last block for any other transaction
 	wake    chan struct{}     // signals that a transaction was added
 }
 
@@ -91,6 +97,9 @@ func (p *Pool) Add(tx []byte) error {
 	if p.cfg.Work != nil {
 		t.work = p.cfg.Work(tx)
 	}
+	if p.cfg.Weight != nil {
+		t.weight = p.cfg.Weight(tx)
+	}
 	name := from
 	if p.cfg.Account != nil {
 		name = p.cfg.Account(tx)
@@ -114,7 +123,8 @@ func (p *Pool) Add(tx []byte) error {
 }
 
 // Take waits for transactions, then removes and returns at most count of them with at most limit bytes. Urgent ones
-// come first. Together they declare no more contract work than a block allows. Take returns nil when ctx ends.
+// come first. Together they have no more contract work and signature weight than a block allows. Take returns nil when
+// ctx ends.
 func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	for ctx.Err() == nil {
 		p.mu.Lock()
@@ -136,29 +146,47 @@ func (p *Pool) Take(ctx context.Context, limit, count int) [][]byte {
 	return nil
 }
 
-func (p *Pool) take(limit, count int, paused bool) (out [][]byte) {
+func (p *Pool) take(limit, count int, paused bool) [][]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	b := draft{bytes: limit, work: contract.MaxBlockWork, weight: ledger.MaxBlockWeight}
 	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never starve.
-	work := uint64(contract.MaxBlockWork)
 	if p.yielded = paused || !p.yielded && len(p.lanes[Urgent].accounts) > 0; p.yielded {
-		work = 0
+		b.work = 0
 	}
-	for _, which := range []Lane{Urgent, Normal} {
-		l := &p.lanes[which]
-		for len(out) < count {
-			a := l.next()
-			if a == nil || len(a.txs[0].tx) > limit || a.txs[0].work > work {
-				break
-			}
-			t := l.remove(a)
-			delete(p.pooled, t.hash)
-			limit, work, p.work = limit-len(t.tx), work-t.work, p.work-t.work
-			out = append(out, t.tx)
+	urgent, normal := &p.lanes[Urgent], &p.lanes[Normal]
+	if p.crowded { // Anybody can send revocations that declare much weight, and they must not starve the normal lane.
+		p.fill(&b, normal, 1)
+	}
+	p.fill(&b, urgent, count)
+	before := len(b.txs)
+	p.fill(&b, normal, count)
+	next := normal.next()
+	p.crowded = !p.crowded && len(b.txs) == before && next != nil && next.txs[0].weight > b.weight
+	urgent.advanceClocks()
+	normal.advanceClocks()
+	return b.txs
+}
+
+// A draft holds the transactions that were taken for a block, and the room that is left in it.
+type draft struct {
+	txs          [][]byte
+	bytes        int
+	work, weight uint64
+}
+
+// fill moves transactions from a lane to b, until b has count of them or the next one does not fit.
+func (p *Pool) fill(b *draft, l *lane, count int) {
+	for len(b.txs) < count {
+		a := l.next()
+		if a == nil || len(a.txs[0].tx) > b.bytes || a.txs[0].work > b.work || a.txs[0].weight > b.weight {
+			return
 		}
-		l.advanceClocks()
+		t := l.remove(a)
+		delete(p.pooled, t.hash)
+		p.work -= t.work
+		b.txs, b.bytes, b.work, b.weight = append(b.txs, t.tx), b.bytes-len(t.tx), b.work-t.work, b.weight-t.weight
 	}
-	return out
 }
 
 // Clear removes all transactions.

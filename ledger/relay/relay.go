@@ -97,11 +97,15 @@ func Import(ctx context.Context, main, channel *client.Client, ders [][]byte, no
 		if err != nil {
 			return done, err
 		}
-		result, err := channel.Operate(ctx, bodies, ledger.EachAlone, now, keys...)
-		if err != nil {
-			return done, err
+		var verdicts []ledger.Verdict
+		for some := range ledger.SplitByWeight(bodies) {
+			result, err := channel.Operate(ctx, some, ledger.EachAlone, now, keys...)
+			if err != nil {
+				return done, err
+			}
+			verdicts = append(verdicts, result.Verdicts...)
 		}
-		for i, v := range result.Verdicts {
+		for i, v := range verdicts {
 			if !v.Code.OK() && v.Code != reason.MainProofOld {
 				return done + i%len(part), &reason.Error{Code: v.Code}
 			}
@@ -212,7 +216,11 @@ func followMembers(ctx context.Context, main ledger.Reader, channel Channel, key
 
 // submit submits the operations that a dry run accepts. It fails if one is invalid, but not if another member was faster.
 func submit(ctx context.Context, channel Channel, key ledger.Signer, now time.Time, bodies [][]byte) (refusal error) {
-	for part := range slices.Chunk(bodies, maxBodies) {
+	var parts [][][]byte
+	for some := range slices.Chunk(bodies, maxBodies) {
+		parts = slices.AppendSeq(parts, ledger.SplitByWeight(some))
+	}
+	for _, part := range parts {
 		head, err := channel.Head(ctx)
 		if err != nil {
 			return err

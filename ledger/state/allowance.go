@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -10,7 +11,8 @@ import (
 )
 
 // This file limits what each key adds to the log. Quotas limit only certificates, and so their revocations. The
-// allowance limits everything else: refused operations, calls, lifecycle steps, registrations and signatures.
+// allowance limits everything else: refused operations, calls, lifecycle steps, registrations and signatures. Signature
+// weight counts as bytes too, so the allowance also limits the processor time that refused operations take.
 //
 // Each key has an allowance, and all keys of an account together have twice as much. One stolen key or device thus leaves
 // a whole allowance to the others. The account's record counts half of each charge, so that every record has the same limit.
@@ -21,18 +23,14 @@ import (
 
 // These constants are in bytes.
 const (
-	baseAllowance  = 1 << 30 // for each key and day
-	quotaAllowance = 1 << 10 // a day, for each certificate of the organisation's daily quota
-	// keyReserve is what each line key or service key may add in a day once its account is used up. Even several stolen
-	// keys thus cannot lock out the others. All reserves of an organisation together are one more baseAllowance.
-	keyReserve     = baseAllowance / ledger.MaxOrganisationKeys
 	epochBytes     = 256     // charged for a transaction's share of its block's epoch
 	operationBytes = 96      // charged for the index records of each operation, even a refused one
+	weightBytes    = 64      // charged for each unit of signature weight
 	freeEnvelope   = 8 << 10 // not charged for each published certificate; it covers an ML-DSA signature and a block
 )
 
 // ProposerAllowance is the daily limit of each count in [ledger.ChannelRecord.Wasted], in bytes.
-const ProposerAllowance = baseAllowance
+const ProposerAllowance = 1 << 30
 
 // maxPadding is how many refused operations may accompany each essential one beyond the allowance.
 const maxPadding = 100
@@ -40,9 +38,45 @@ const maxPadding = 100
 // AllowancePrefix begins the key of each usage record that counts the bytes of a key or an account. The organisation's id follows.
 const AllowancePrefix = "bytes of "
 
-// Allowance returns how many bytes each key of an organisation may add to the log in a day. quota is the
-// organisation's daily quota of certificates.
-func Allowance(quota uint64) uint64 { return baseAllowance + quotaAllowance*min(quota, 1<<30) }
+// MemberAllowance is the allowance of a member's governance key, and that of its node, in bytes a day. No vote changes
+// it, so a member can always propose and vote. It has room for the most texts that a member may store in a day.
+const MemberAllowance = 64 << 20
+
+// Allowance returns how many bytes each key of this kind may add to the log in a day. org is nil for a device that no
+// organisation has published yet.
+func (k KeyKind) Allowance(org *ledger.OrgRecord) uint64 {
+	switch {
+	case k.OfMember():
+		return MemberAllowance
+	case org == nil:
+		return new(ledger.Organisation).Allowance()
+	}
+	return org.Allowance()
+}
+
+// OfMember reports whether keys of this kind act for a member, rather than for its organisation.
+func (k KeyKind) OfMember() bool { return k == GovernanceKeys || k == BlockKeys }
+
+// usageKey returns the key of the account's usage record. The records of its signers have their ids appended.
+func (a Account) usageKey() []byte {
+	return slices.Concat([]byte(AllowancePrefix), a.Org[:], a.Vendor[:], []byte(a.Keys))
+}
+
+// AccountOf returns the account that a usage record belongs to, given the record's key. It reports false for a record
+// that counts no allowance.
+func AccountOf(key []byte) (Account, bool) {
+	const id = len(ledger.OrgID{})
+	ids, ok := bytes.CutPrefix(key, []byte(AllowancePrefix))
+	if !ok || len(ids) < 2*id {
+		return Account{}, false
+	}
+	for _, kind := range []KeyKind{LineKeys, AdminKeys, GovernanceKeys, BlockKeys, DeviceKeys, WeakKeys} {
+		if bytes.HasPrefix(ids[2*id:], []byte(kind)) {
+			return Account{Org: ledger.OrgID(ids), Vendor: ledger.OrgID(ids[id:]), Keys: kind}, true
+		}
+	}
+	return Account{}, false
+}
 
 // A bill collects what one transaction costs, and names the usage records that pay for it.
 type bill struct {
@@ -68,19 +102,18 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 			signer = k.Device // A new key must not give a device a new allowance.
 		}
 	}
-	b := bill{account: who, limit: Allowance(0)}
-	if o := s.registry.orgs[who.Org]; o != nil {
-		b.limit = Allowance(o.QuotaDay)
-	}
-	account := slices.Concat([]byte(AllowancePrefix), who.Org[:], who.Vendor[:], []byte(who.Keys))
+	b, account := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}, who.usageKey()
 	b.own = slices.Concat(account, signer[:])
 	if b.used = used(b.own, b.limit); b.used >= b.limit {
 		return b, err // The essential operations that this key may still add must not cost the others anything.
 	}
 	b.shared, b.used = account, max(b.used, used(account, b.limit))
 	if b.used >= b.limit && who.Keys == LineKeys {
-		if reserve := used(signer[:], keyReserve); reserve < keyReserve {
-			b = bill{account: who, own: signer[:], limit: keyReserve, used: reserve}
+		// Each key keeps a reserve, so that even several stolen keys cannot lock out the others. All reserves of an
+		// organisation together are one more allowance.
+		reserve := b.limit / ledger.MaxOrganisationKeys
+		if spent := used(signer[:], reserve); spent < reserve {
+			b = bill{account: who, own: signer[:], limit: reserve, used: spent}
 		}
 	}
 	return b, err
@@ -92,7 +125,7 @@ func (f *applier) openBill(env *ledger.Envelope) error {
 		return err
 	}
 	b, err := f.st.billFor(env, f.head.Time)
-	b.bytes = epochBytes + operationBytes*len(env.Tx.Bodies)
+	b.bytes = epochBytes + operationBytes*len(env.Tx.Bodies) + weightBytes*int(env.Weight())
 	f.bill = b
 	return err
 }
@@ -102,7 +135,7 @@ func (b *bill) waive(args any, entry []byte) {
 	own := len(entry) + operationBytes + len(ledger.Hash{})
 	switch a := args.(type) {
 	case *ledger.Publish, *ledger.Issue, *ledger.Rekey, *ledger.Foreign:
-		b.bytes -= own + freeEnvelope
+		b.bytes -= own + weightBytes*int(ledger.WeightOf(args)) + freeEnvelope
 	case *ledger.StatusChange:
 		if a.Action == ledger.Revoke {
 			b.bytes -= own
@@ -116,9 +149,9 @@ func (f *applier) settleBill() error {
 	if f.bill = (bill{}); b.own == nil || b.bytes <= 0 {
 		return nil
 	}
-	charge := func(key []byte, bytes int) error {
+	charge := func(key []byte, size int) error {
 		u, err := f.st.usage(key, f.head.Time.Day())
-		u.Bytes = u.Bytes.Add(uint64(bytes), f.head.Time, b.limit)
+		u.Bytes = u.Bytes.Add(uint64(size), f.head.Time, b.limit)
 		f.st.setUsage(key, u)
 		return err
 	}
@@ -147,7 +180,8 @@ func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock boo
 	if b.shared != nil {
 		who, mebibytes = "the", 2*mebibytes
 	}
-	refusal := reason.New(reason.RateLimited, "the %d MiB of the log per day are used up for %s %s of organisation %s; until that recovers, little but revocations is accepted",
+	refusal := reason.New(reason.RateLimited, "the allowance of %d MiB of the log per day is used up for %s %s of "+
+		"organisation %s; until it recovers or the members raise allowance_mib, little but revocations is accepted",
 		mebibytes, who, b.account.Keys, b.account.Org)
 	isEssential := func(body []byte) bool { return s.essential(tx, body) }
 	if costly(tx) || !slices.ContainsFunc(tx.Bodies, isEssential) {

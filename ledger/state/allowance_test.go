@@ -68,10 +68,12 @@ func (x *chain) ordered(txs ...[]byte) (logged []bool) {
 	return logged
 }
 
+var acmeAllowance = (&ledger.Organisation{Roles: ledger.RoleVendor, QuotaDay: plenty.Day}).Allowance()
+
 var acmeAdmins = []string{"acme-cells/admin-1", "acme-cells/admin-2"}
 
 func TestAllowanceLetsRevocationsThrough(t *testing.T) {
-	limit := state.Allowance(plenty.Day)
+	limit := acmeAllowance
 	const over, farOver = 1 << 20, 1 << 32
 	for _, test := range []struct {
 		name   string
@@ -145,7 +147,7 @@ func TestStolenLineKeyLeavesAnAllowanceToTheOthers(t *testing.T) {
 	if sharedUsed != ownUsed/2 {
 		t.Fatalf("the account was charged %d, and the key %d", sharedUsed, ownUsed)
 	}
-	used := state.Allowance(plenty.Day) + 1<<20
+	used := acmeAllowance + 1<<20
 	x.setCount(own, used)
 	x.setCount(shared, used/2)
 	for range 10 { // That is more than a key's reserve.
@@ -162,7 +164,7 @@ func TestLineKeyKeepsItsReserveWhenTheAccountIsUsedUp(t *testing.T) {
 	x := start(t, 1, plenty, nil)
 	x.block(x.junk("acme-cells/line"))
 	shared, _, _, _ := x.lineAccount()
-	x.setCount(shared, state.Allowance(plenty.Day)+1<<20)
+	x.setCount(shared, acmeAllowance+1<<20)
 	blocks := 0
 	for ; x.ordered(x.junk("acme-cells/line"), x.junk("acme-cells/line"))[0]; blocks++ {
 		if blocks > 5 {
@@ -184,7 +186,7 @@ func TestAuditorFindsATransactionBeyondTheAllowance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	setUsed(2 * state.Allowance(plenty.Day))
+	setUsed(2 * acmeAllowance)
 	_, found, err := state.Revalidate(x.head, e.Entries, facts, nil)
 	if err != nil || len(found.Differs) != 1 || found.Differs[0].Ruled != reason.RateLimited {
 		t.Errorf("the auditor found %+v, %v", found, err)
@@ -201,7 +203,7 @@ func TestProposerPaysForTransactionsWithoutAnEntry(t *testing.T) {
 	if count.Used != uint64(len(epoch)) {
 		t.Fatalf("the proposer paid %d bytes for an epoch of %d", count.Used, len(epoch))
 	}
-	count.Used = state.Allowance(0) + 1<<20
+	count.Used = state.ProposerAllowance + 1<<20
 	channel.Wasted[b.Header.Proposer] = count
 	x.store.Put(map[string][]byte{string(state.Key(ledger.RecordChannel, nil)): ledger.Encode(channel)})
 	x.reload()
@@ -214,4 +216,42 @@ func TestProposerPaysForTransactionsWithoutAnEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.apply(other)
+}
+
+func TestMembersGrantTheAllowance(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	grant := func(org string, mebibytes uint64) {
+		t.Helper()
+		body := orgChange(x, org, func(c *ledger.OrganisationChange) { c.AllowanceMiB = &mebibytes })
+		x.wantState(x.decide(x.proposal(byte(x.nonce), body)), ledger.ProposalInForce)
+	}
+	own := orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.AllowanceMiB = new(uint64(1 << 20)) })
+	expect(t, x.one(own, acmeAdmins...), reason.ByVoteOnly)
+
+	grant("acme-cells", 1)
+	blocks := 0
+	for ; x.ordered(x.junk("acme-cells/line"))[0]; blocks++ {
+		if blocks > 10 {
+			t.Fatal("the key has added more than the grant")
+		}
+	}
+	if blocks < 5 {
+		t.Errorf("1 MiB lasted for only %d transactions", blocks)
+	}
+	grant("acme-cells", 0)
+	if !x.ordered(x.junk("acme-cells/line"))[0] {
+		t.Error("the default allowance does not apply again")
+	}
+
+	// A grant neither lowers nor raises what a member's governance key may add.
+	for mebibytes, used := range map[uint64]uint64{1: state.MemberAllowance / 2, 1 << 20: 2 * state.MemberAllowance} {
+		grant("ca-d", mebibytes)
+		x.block(x.junk("ca-d/governance"))
+		setUsed := x.setUsed()
+		setUsed(used)
+		if got := x.ordered(x.junk("ca-d/governance"))[0]; got != (used < state.MemberAllowance) {
+			t.Errorf("with a grant of %d MiB and %d bytes used, having a log entry is %t", mebibytes, used, got)
+		}
+		setUsed(0)
+	}
 }

@@ -27,6 +27,9 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 			return refusal, nil
 		}
 	}
+	if ledger.WeightOf(m) > tx.Tx.Weight {
+		return weightExceeded(tx), nil
+	}
 	if !facts.Transaction(line.SPKI, ledger.Signature{KeyID: m.LineKey, Alg: m.Alg, ToBeSigned: m.Message(tx.Tx.Bodies[1:]), Bytes: m.Signature}) {
 		return reason.New(reason.BatchSignature, ""), nil
 	}

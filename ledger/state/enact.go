@@ -33,7 +33,7 @@ func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord
 	switch a := args.(type) {
 	case *ledger.Organisation:
 		// An observer receives no privileges that others rely on.
-		if a.Roles&^observerRoles == 0 && len(a.Profiles) == 0 {
+		if a.Observer() && a.AllowanceMiB == 0 {
 			return kind{majority, neutral}, true
 		}
 		return kind{quorum, grantsPrivileges}, true

@@ -50,6 +50,10 @@ func (Direct) Transaction(spki []byte, s ledger.Signature) bool {
 
 // Issued implements Facts.
 func (Direct) Issued(spki []byte, cert *profile.Certificate) bool {
+	const slack = 160 // No key is more than this many bytes longer than its signatures.
+	if len(spki) > len(cert.Signature)+slack {
+		return false // Merely parsing a large RSA key takes longer than a short signature's weight pays for.
+	}
 	key, err := profile.ParseCertifiedKey(spki)
 	return err == nil && cert.Issued() && cert.IssuedBy(key)
 }

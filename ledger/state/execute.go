@@ -208,8 +208,12 @@ func (val *validator) operations(tx *ledger.Parsed) ([]ledger.Verdict, [][]byte,
 		val.fold = whole.fork(len(tx.Bodies))
 	}
 	verdicts, entries := make([]ledger.Verdict, len(tx.Bodies)), make([][]byte, 0, len(tx.Bodies))
-	base, failed := whole.st.Size(), false
+	base, failed, covered := whole.st.Size(), false, tx.Covered()
 	for i, body := range tx.Bodies {
+		if i >= covered {
+			verdicts[i].Code, failed = reason.WeightExceeded, true
+			continue
+		}
 		at := base + 1 + uint64(len(entries))
 		entry, refusal, err := val.operation(tx, i, body, base, at)
 		if err != nil {
@@ -445,6 +449,7 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		return nil, nil, nil
 	}
 	var why *reason.Error
+	covered := tx.Covered()
 	for i, body := range tx.Bodies {
 		_, args, err := ledger.ParseBody(body)
 		if err != nil {
@@ -458,6 +463,8 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		}
 		if p, ok := args.(*ledger.Publish); ok && p.CA != nil {
 			switch x := facts.Operation(tx.Tx.Bodies[i], body); {
+			case i >= covered:
+				return nil, weightExceeded(tx), nil
 			case x.Certificate == nil:
 				why = reasonOf(x.NoParse) // the certificate does not parse, so its key is unknown
 			case x.SPKI == id:
@@ -466,6 +473,11 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		}
 	}
 	return nil, why, nil
+}
+
+// weightExceeded refuses a whole transaction whose authentication needs a signature that it has not declared.
+func weightExceeded(tx *ledger.Parsed) *reason.Error {
+	return reason.New(reason.WeightExceeded, "it declares %d of %d", tx.Tx.Weight, ledger.Weight(tx.Bodies...))
 }
 
 // missingBodyMayAuthenticate reports whether a missing body of a transaction could authenticate an otherwise unknown

@@ -333,6 +333,9 @@ func TestVoteThresholds(t *testing.T) {
 		{"vendor", x.newOrg("new-cells", ledger.RoleVendor, 1), 5},
 		{"regulator", x.newOrg("office", ledger.RoleRegulator), 4},
 		{"regulator that publishes", x.newOrg("bureau", ledger.RoleRegulator, 1), 5},
+		{"regulator with a grant", ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{Name: "board",
+			Roles: ledger.RoleRegulator, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI("board/admin-1")},
+			Profiles: []uint64{}, AllowanceMiB: 100}), 5},
 		{"rules", rulesBody(ledger.NewestProtocolVersion, 0), 5},
 	} {
 		index, digest := x.propose(x.proposal(byte(i), c.body), govA)

@@ -10,9 +10,6 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// observerRoles are the roles that carry no privileges that others rely on.
-const observerRoles = ledger.RoleRegulator | ledger.RoleRelyingParty
-
 // organisationEffect returns whether a change grants or removes privileges, compared with the current record.
 func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e effect) {
 	side := func(more, less bool) {
@@ -24,7 +21,7 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 		}
 	}
 	if c.Roles != nil {
-		side(*c.Roles&^o.Roles&^observerRoles != 0, o.Roles&^*c.Roles&^observerRoles != 0)
+		side(*c.Roles&^o.Roles&^ledger.ObserverRoles != 0, o.Roles&^*c.Roles&^ledger.ObserverRoles != 0)
 	}
 	if c.Profiles != nil {
 		lacks := func(list []uint64) func(uint64) bool {
@@ -37,6 +34,10 @@ func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e ef
 	}
 	if c.QuotaTotal != nil {
 		side(*c.QuotaTotal > o.QuotaTotal, *c.QuotaTotal < o.QuotaTotal)
+	}
+	if c.AllowanceMiB != nil {
+		next := changed(o, c).Allowance()
+		side(next > o.Allowance(), next < o.Allowance())
 	}
 	if c.SM2 != nil {
 		side(*c.SM2 && !o.SM2, !*c.SM2 && o.SM2)
@@ -92,6 +93,7 @@ func changed(o *ledger.OrgRecord, c *ledger.OrganisationChange) *ledger.OrgRecor
 	set(&next.Profiles, c.Profiles)
 	set(&next.QuotaDay, c.QuotaDay)
 	set(&next.QuotaTotal, c.QuotaTotal)
+	set(&next.AllowanceMiB, c.AllowanceMiB)
 	set(&next.SM2, c.SM2)
 	set(&next.LegacyRSA, c.LegacyRSA)
 	set(&next.State, c.State)

@@ -67,6 +67,12 @@ func TestOrganisationChangeDelays(t *testing.T) {
 		{"lower daily quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaDay = ptr(uint64(0)) }, narrow},
 		{"higher total quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaTotal = ptr(uint64(1 << 40)) }, wide},
 		{"lower total quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaTotal = ptr(uint64(1)) }, narrow},
+		{"higher allowance", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.AllowanceMiB = new(uint64(2000))
+		}, wide},
+		{"lower allowance", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.AllowanceMiB = new(uint64(5))
+		}, narrow},
 		{"legacy keys", "acme-cells", func(c *ledger.OrganisationChange) { c.LegacyRSA = ptr(true) }, wide},
 		{"no legacy keys", "other-cells", func(c *ledger.OrganisationChange) { c.LegacyRSA = ptr(false) }, narrow},
 		{"suspended", "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgSuspended) }, narrow},

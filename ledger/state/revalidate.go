@@ -101,6 +101,8 @@ type revalidator struct {
 	codes []reason.Code
 	at    uint64 // log index of tx
 	next  int    // position of the next operation to validate
+	// covered is the number of operations that the declared weight covers. It may be too high if bodies are unknown.
+	covered int
 }
 
 // before is called before an entry is applied. rest starts with that entry and ends before the epoch. Entries that do
@@ -175,7 +177,7 @@ func (a *revalidator) transaction(r *reader, l *ledger.TxEntry, rest [][]byte) e
 			tx.Bodies[p] = e.Op.Body
 		}
 	}
-	a.tx, a.codes = tx, l.Codes
+	a.tx, a.codes, a.covered = tx, l.Codes, tx.Covered()
 	a.out.Transactions++
 	refusal, open, err := r.st.checkTransaction(tx, r.head.Time, a.facts)
 	if refusal == nil && err == nil && !crashed(l.Codes) {
@@ -248,7 +250,7 @@ func (a *revalidator) accepted(r *reader, l *ledger.OpEntry, rest [][]byte) erro
 	}
 	a.out.Operations++
 	val := a.newValidator(r, 1)
-	entry, refused, err := val.operation(a.tx, int(position), l.Body, a.at, at)
+	entry, refused, err := a.operation(val, int(position), at)
 	if err != nil {
 		return err
 	}
@@ -265,16 +267,33 @@ func (a *revalidator) accepted(r *reader, l *ledger.OpEntry, rest [][]byte) erro
 	return nil
 }
 
+// operation validates the operation at a position, whose body is known, as if its entry had the log index at.
+func (a *revalidator) operation(val *validator, position int, at uint64) ([]byte, *outcome, error) {
+	if position >= a.covered {
+		return nil, &outcome{code: reason.WeightExceeded}, nil
+	}
+	return val.operation(a.tx, position, a.tx.Bodies[position], a.at, at)
+}
+
+// checkable reports whether the known bodies suffice to revalidate the refusal at a position. Whether the weight was
+// exceeded also depends on the bodies before it.
+func (a *revalidator) checkable(position int) bool {
+	needed := a.tx.Bodies[position : position+1]
+	if a.codes[position] == reason.WeightExceeded {
+		needed = a.tx.Bodies[:position+1]
+	}
+	return !slices.ContainsFunc(needed, func(body []byte) bool { return body == nil })
+}
+
 // refusedBefore revalidates the remaining operations before a position. They have no log entry, so they were refused.
 func (a *revalidator) refusedBefore(r *reader, position int) error {
 	for ; a.next < position; a.next++ {
-		body := a.tx.Bodies[a.next]
-		if body == nil {
+		if !a.checkable(a.next) {
 			a.out.Taken[a.codes[a.next]]++
 			continue
 		}
 		// Validate the operation at the log index that it would have had if it had been accepted.
-		_, refused, err := a.newValidator(r, 1).operation(a.tx, a.next, body, a.at, r.st.Size())
+		_, refused, err := a.operation(a.newValidator(r, 1), a.next, r.st.Size())
 		if err != nil {
 			return err
 		}

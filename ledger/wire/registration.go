@@ -47,6 +47,7 @@ type Organisation struct {
 	QuotaTotal   uint64   `json:"quota_total"` // publications in total
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`
 	SM2          bool     `json:"sm2,omitempty"`
+	AllowanceMiB uint64   `json:"allowance_mib,omitempty"` // granted for each key and day; absent for the default
 }
 
 // Namespace is a registered namespace.
@@ -214,7 +215,8 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 
 func describeOrganisation(o *ledger.Organisation, id ledger.OrgID) *Organisation {
 	out := &Organisation{ID: id.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), Admins: []string{},
-		AdminsNeeded: o.AdminM, Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2}
+		AdminsNeeded: o.AdminM, Profiles: append([]uint64{}, o.Profiles...),
+		QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}
 	for _, spki := range o.AdminKeys {
 		out.Admins = append(out.Admins, keyID(spki))
 	}
@@ -276,6 +278,7 @@ type OrganisationChange struct {
 	QuotaTotal   *uint64   `json:"quota_total,omitempty"`
 	LegacyRSA    *bool     `json:"legacy_rsa,omitempty"`
 	SM2          *bool     `json:"sm2,omitempty"`
+	AllowanceMiB *uint64   `json:"allowance_mib,omitempty"` // 0 returns to the default
 	State        string    `json:"state,omitempty"`         // active, suspended, ended
 	Admins       []string  `json:"admins,omitempty"`        // key ids that replace all admin keys
 	AdminsNeeded uint64    `json:"admins_needed,omitempty"` // set together with Admins
@@ -325,7 +328,8 @@ func (c *BulkRevocationEffect) Covers(at, index uint64, p *Publication) bool {
 
 func describeOrganisationChange(c *ledger.OrganisationChange) *OrganisationChange {
 	out := &OrganisationChange{Organisation: c.Organisation.String(), LegalName: c.LegalName, Profiles: c.Profiles, QuotaDay: c.QuotaDay,
-		QuotaTotal: c.QuotaTotal, LegacyRSA: c.LegacyRSA, SM2: c.SM2, AdminsNeeded: c.AdminM}
+		QuotaTotal: c.QuotaTotal, LegacyRSA: c.LegacyRSA, SM2: c.SM2, AdminsNeeded: c.AdminM,
+		AllowanceMiB: c.AllowanceMiB}
 	if c.Roles != nil {
 		names := ledger.RoleNames(*c.Roles)
 		out.Roles = &names

@@ -83,6 +83,7 @@ func (s *session) printReplacedSettings(w io.Writer, next *wire.OrganisationChan
 	replace(&old.Profiles, now.Profiles)
 	replace(&old.QuotaDay, now.QuotaDay)
 	replace(&old.QuotaTotal, now.QuotaTotal)
+	replace(&old.AllowanceMiB, now.Allowance()>>20)
 	replace(&old.SM2, now.SM2)
 	replace(&old.LegacyRSA, now.LegacyRSA)
 	if old.State != "" {
@@ -109,6 +110,11 @@ func replace[T any](setting **T, value T) {
 func describeOrgChange(x *wire.OrganisationChange, name nameFunc) string {
 	to := slices.Concat(setting("legal name %s", x.LegalName), setting("%d certificates per day", x.QuotaDay),
 		setting("%d certificates in total", x.QuotaTotal), setting("SM2 %v", x.SM2), setting("legacy RSA %v", x.LegacyRSA))
+	if x.AllowanceMiB != nil && *x.AllowanceMiB == 0 {
+		to = append(to, "the default allowance")
+	} else {
+		to = append(to, setting("an allowance of %d MiB per day", x.AllowanceMiB)...)
+	}
 	if x.Roles != nil {
 		to = append(to, "roles "+strings.Join(*x.Roles, ", "))
 	}

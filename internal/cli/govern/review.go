@@ -120,8 +120,9 @@ func describeOperation(o wire.Operation, name nameFunc) string {
 	switch {
 	case o.Organisation != nil:
 		x := o.Organisation
-		return cli.Printable(fmt.Sprintf("organisation %s (%s), id %s: %s; %d of %d admins; profiles %s; %d certificates per day, %d in total",
-			x.Name, x.LegalName, x.ID, strings.Join(x.Roles, ", "), x.AdminsNeeded, len(x.Admins), input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal))
+		return cli.Printable(fmt.Sprintf("organisation %s (%s), id %s: %s; %d of %d admins; profiles %s; %s",
+			x.Name, x.LegalName, x.ID, strings.Join(x.Roles, ", "), x.AdminsNeeded, len(x.Admins),
+			input.ProfileNames(x.Profiles), input.DescribeQuotas(x.QuotaDay, x.QuotaTotal, x.AllowanceMiB)))
 	case o.Namespace != nil:
 		x := o.Namespace
 		line := fmt.Sprintf("namespace %s %s of organisation %s, control: %s", x.Type, cli.Printable(x.Value), name(x.Owner), offer.DescribeControl(x.Evidence))

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/governance"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/offer"
+	"github.com/quorate-pki/quorate/internal/quota"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -35,14 +36,18 @@ keys without a vote. If the keys are lost, the members can replace them.`
 func newOrgList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list",
-		Short: "List organisations with their roles and quotas",
+		Short: "List organisations with their roles, quotas and allowances",
 		Long: `List organisations. ADMINS shows how many admins must sign, and how many there are. --json includes the ids of the
 organisations and of their admin keys.
 
-Registrations and bulk revocations are verified against the log. Later changes, the current status and the completeness
-of the list are reported by the node and are not verified.`,
+ALLOWANCE shows how much the organisation's fullest key or account has used, and how much it may add to the log in a
+day besides certificates and revocations. The keys of devices are left out. The members grant the allowance by vote.
+
+Registrations and bulk revocations are verified against the log. Later changes, the current status, the use and the
+completeness of the list are reported by the node and are not verified.`,
 		Example: "  quorate org list",
-	}, []string{"NAME", "LEGAL NAME", "STATUS", "ROLES", "ADMINS", "PROFILES", "QUOTA/DAY", "QUOTA TOTAL", "NOTES"}, listOrganisations)
+	}, []string{"NAME", "LEGAL NAME", "STATUS", "ROLES", "ADMINS", "PROFILES", "QUOTA/DAY", "QUOTA TOTAL",
+		"ALLOWANCE", "NOTES"}, listOrganisations)
 }
 
 // A listedOrganisation is an organisation with its current settings.
@@ -51,6 +56,9 @@ type listedOrganisation struct {
 	Status     string      `json:"status"`
 	Changed    bool        `json:"changed,omitempty"` // since its registration, as reported by the node
 	Revocation *revocation `json:"bulk_revocation,omitempty"`
+
+	Allowance     uint64 `json:"allowance_bytes"`      // the grant or the default, for each key and day
+	AllowanceUsed uint64 `json:"allowance_used_bytes"` // as reported by the node
 }
 
 func listOrganisations(l *selection) (rows []row, _ error) {
@@ -61,12 +69,20 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 		}
 		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.BulkRevocations), Organisation: wire.Organisation{
 			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
-			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2}}
+			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal,
+			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}}
+		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.OrgRecord, l.now)
+		if err != nil {
+			return nil, err
+		}
+		x.Allowance, x.AllowanceUsed = o.Allowance(), used
+		allowance := fmt.Sprintf("%d/%d MiB", used>>20, x.Allowance>>20)
 		for _, spki := range o.AdminKeys {
 			x.Admins = append(x.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
 		}
 		rows = append(rows, rowOf(x, o.Name, o.LegalName, x.Status, strings.Join(x.Roles, ","), fmt.Sprintf("%d of %d", o.AdminM, len(o.AdminKeys)),
-			input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, strings.Join(append(changedNotes(o.Changed), x.Revocation.notes()...), "; ")))
+			input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, allowance,
+			strings.Join(append(changedNotes(o.Changed), x.Revocation.notes()...), "; ")))
 	}
 	return rows, nil
 }

@@ -113,8 +113,9 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 			cli.PrintLine(w, "protocol     version %d", a.RuleVersion)
 		case *ledger.Organisation:
 			names[ledger.RecordID(seed, uint16(i)).String()] = a.Name
-			cli.PrintLine(w, "organisation %s (%s): %s; %d of %d admins; profiles %s; %d certificates per day, %d in total", a.Name, a.LegalName,
-				strings.Join(ledger.RoleNames(a.Roles), ", "), a.AdminM, len(a.AdminKeys), input.ProfileNames(a.Profiles), a.QuotaDay, a.QuotaTotal)
+			cli.PrintLine(w, "organisation %s (%s): %s; %d of %d admins; profiles %s; %s",
+				a.Name, a.LegalName, strings.Join(ledger.RoleNames(a.Roles), ", "), a.AdminM, len(a.AdminKeys),
+				input.ProfileNames(a.Profiles), input.DescribeQuotas(a.QuotaDay, a.QuotaTotal, a.AllowanceMiB))
 		case *ledger.Namespace:
 			cli.PrintLine(w, "namespace    %s:%s of %s", ledger.NamespaceTypeName(a.Type), a.Value, name(a.Owner.String()))
 		case *ledger.Deploy:
