@@ -28,12 +28,13 @@ func (f *File) Check(ctx context.Context, now time.Time, sink Sink) error {
 			return nil, err
 		}
 		out, err := s.check(now)
-		for i := range out {
-			if repeated[p.first+i] {
-				out[i].Result = repeatedKey(s.Items[i])
-			}
+		if err != nil {
+			return nil, err
 		}
-		return out, err
+		for i, result := range f.heldBack(s, repeated[p.first:]) {
+			out[i].Result = result
+		}
+		return out, nil
 	}
 	return pipeline(ctx, runtime.GOMAXPROCS(0), slices.Values(f.extents), work, func(items []checked) error {
 		for _, it := range items {

@@ -64,6 +64,10 @@ func (s *slice) digests() []ledger.Hash {
 
 // A File is a batch file whose signature is valid. Only the ledger can say whether the key that signed is registered.
 type File struct {
+	// AllowUnreadable accepts certificates that Go's TLS cannot read (see ca.CheckReadable). Without it, Check refuses
+	// them, and Transactions and a Submitter hold them back.
+	AllowUnreadable bool
+
 	header  header
 	r       io.ReaderAt
 	extents []extent
@@ -173,10 +177,10 @@ func (f *File) Transactions(ctx context.Context, c *client.Client) (transactions
 			return nil, err
 		}
 		m, bodies := f.manifest(s), [][]byte{nil}
-		for i, it := range s.Items {
-			if repeated[p.first+i] {
-				m.Hold(1 + i)
-			}
+		for i := range f.heldBack(s, repeated[p.first:]) {
+			m.Hold(1 + i)
+		}
+		for _, it := range s.Items {
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID(), Attested: s.Attested}))
 		}
 		bodies[0] = ledger.EncodeBody(ledger.OpBatch, m)

@@ -202,7 +202,7 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 // A sendFunc is client.Publisher's method Publish or Try.
 type sendFunc func(*client.Publisher, context.Context, ledger.Hash, []client.Item) ([]client.Outcome, error)
 
-// send sends a slice under its manifest. The manifest holds back the items with a repeated key, and those that replace a
+// send sends a slice under its manifest. The manifest holds back the items of File.heldBack, and those that replace a
 // key. The latter follow as rekeys, in transactions of their own.
 func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc) ([]client.Outcome, []Result, error) {
 	bodies, err := u.rekeys(ctx, p, part)
@@ -213,13 +213,14 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 		CA: part.caID(), Attested: part.Attested, Manifest: u.f.manifest(part), Now: u.Now}
 	var items, rekeys []client.Item
 	var positions []int // of the rekeys in items
-	held, repeated := 0, u.repeated[p.first:]
+	held, refusals := 0, u.f.heldBack(part, u.repeated[p.first:])
 	for i, it := range part.Items {
-		if items = append(items, client.Item{Name: it.Serial, DER: it.DER}); repeated[i] || bodies[i] != nil {
+		_, refused := refusals[i]
+		if items = append(items, client.Item{Name: it.Serial, DER: it.DER}); refused || bodies[i] != nil {
 			publisher.Manifest.Hold(1 + i)
 			held++
 		}
-		if !repeated[i] && bodies[i] != nil {
+		if !refused && bodies[i] != nil {
 			rekeys, positions = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]}), append(positions, i)
 		}
 	}
@@ -243,10 +244,8 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 	if err != nil {
 		return nil, nil, err
 	}
-	for i, it := range part.Items {
-		if repeated[i] {
-			outcomes[i], out[i] = client.Outcome{Code: reason.DuplicateKey}, repeatedKey(it)
-		}
+	for i, result := range refusals {
+		outcomes[i], out[i] = client.Outcome{Code: result.Code}, result
 	}
 	return outcomes, out, adviseRevocation(ctx, u.Client, u.owner, part.Items, out)
 }

@@ -109,3 +109,9 @@ func OutboundFlags(cmd *cobra.Command) func() (outbound.Policy, error) {
 		return policy, nil
 	}
 }
+
+// AllowUnreadableFlag adds --allow-unreadable, which overrides the refusal of ca.CheckReadable.
+func AllowUnreadableFlag(cmd *cobra.Command, allow *bool) {
+	cmd.Flags().BoolVar(allow, "allow-unreadable", false,
+		"accept certificates that Go's TLS cannot read; they cannot be used for EST, SCEP or the gateway's TLS proxy")
+}

@@ -19,10 +19,11 @@ const maxUnderway = 4
 type StreamConfig struct {
 	DryRun bool          // use [Publisher.Try] and publish nothing
 	Delay  time.Duration // how long an item waits for others to share its transaction; 0 waits until that is full
-	// Check is called before an item is sent. An error ends the run.
+	// Check is called before an item is sent. A *reason.Error refuses only that item, unless the Publisher is Whole.
+	// Any other error ends the run.
 	Check func(Item) error
-	// Report receives the results of each transaction, in order, and at once that of an item that is too large. An error
-	// ends the run.
+	// Report receives the results of each transaction, in order, and at once that of an item that is too large or
+	// that Check refuses. An error ends the run.
 	Report func([]Outcome) error
 }
 
@@ -95,14 +96,11 @@ func (s *pipeline) sendAll(ctx context.Context, items iter.Seq2[Item, error]) er
 			s.send(ctx, batch)
 			batch, size, due = nil, 0, nil
 			continue
-		case len(x.item.DER) > ledger.MaxCertificate:
-			if err := s.Report([]Outcome{{Item: x.item, Code: reason.DERTooLarge}}); err != nil {
-				return err
-			}
-			continue
 		}
-		if err := s.Check(x.item); err != nil {
+		if ok, err := s.screen(x.item); err != nil {
 			return err
+		} else if !ok {
+			continue
 		}
 		if len(batch) == 0 {
 			startTimer()
@@ -119,6 +117,18 @@ func (s *pipeline) sendAll(ctx context.Context, items iter.Seq2[Item, error]) er
 		}
 	}
 	return nil
+}
+
+// screen reports whether an item may be sent. If the item is refused locally, screen reports that outcome.
+func (s *pipeline) screen(it Item) (ok bool, err error) {
+	if len(it.DER) > ledger.MaxCertificate {
+		return false, s.Report([]Outcome{{Item: it, Code: reason.DERTooLarge}})
+	}
+	err = s.Check(it)
+	if code, refused := reason.CodeOf(err); refused && !s.p.Whole {
+		return false, s.Report([]Outcome{{Item: it, Code: code}})
+	}
+	return err == nil, err
 }
 
 // An arrival is a certificate that was read, a read error, or the expiry of the delay.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/client"
@@ -41,6 +42,11 @@ func NewExplainer(p *client.Publisher) *Explainer { return &Explainer{publisher:
 func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) string {
 	if code.OK() || code == reason.NotApplied {
 		return ""
+	}
+	if code == reason.UnreadableByTLS {
+		if refusal := ca.CheckReadable(der); refusal != nil {
+			return refusal.Detail
+		}
 	}
 	p := x.publisher
 	cert, err := (&ledger.Publish{Certificate: der, CA: p.CA}).Parse()

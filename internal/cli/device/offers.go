@@ -64,7 +64,8 @@ func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.S
 
 // offerPublications writes the publications that p would submit to the --offer file. The admins of the line key's owner
 // must sign it too, which is how certificates are published after the line key or the CA was revoked.
-func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher, names []string) error {
+func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher, names []string,
+	check func(client.Item) error) error {
 	if err := f.Check(); err != nil {
 		return err
 	}
@@ -85,6 +86,9 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 	}
 	var bodies [][]byte
 	for it, err := range items {
+		if err == nil {
+			err = check(it)
+		}
 		if err != nil {
 			return err
 		}

@@ -38,6 +38,8 @@ type submission struct {
 	written  map[string]bool          // the receipt directories that are known to be writable
 	dryRun   bool
 	refused  bool // a certificate was refused, or is not good
+
+	allowUnreadable bool
 }
 
 func newSubmit() *cobra.Command {
@@ -45,7 +47,7 @@ func newSubmit() *cobra.Command {
 	var later signing.Flags
 	var signer, prof, outDir, issuer string
 	var countersigners []string
-	var dryRun, whole bool
+	var dryRun, whole, allowUnreadable bool
 	cmd := &cobra.Command{
 		Use:   "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] [--all-or-nothing] CERT... | - --out DIR",
 		Short: "Publish certificates and check the receipts",
@@ -83,6 +85,7 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	f.StringVar(&outDir, "out", "", "directory for the receipts; required with -")
 	f.BoolVar(&dryRun, "dry-run", false, "only show what would be published or refused")
 	f.BoolVar(&whole, "all-or-nothing", false, "if one certificate is refused, publish no other certificate of its transaction")
+	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
 	later.AddOffer(cmd)
 	cli.Require(cmd, "signer")
 	return cli.Stream(cmd, func(cmd *cobra.Command, files []string, emit func(*cli.Summary) error) error {
@@ -109,13 +112,14 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 		}
 		s := &submission{emit: emit, warn: cmd.ErrOrStderr(), dryRun: dryRun, signer: signer, receipts: cli.ReceiptBeside, written: map[string]bool{},
 			p: &client.Publisher{Client: c, Signer: key, Countersigners: admins, Profile: uint64(p.ID), Whole: whole, Now: time.Now}}
+		s.allowUnreadable = allowUnreadable
 		if issuer != "" {
 			if s.p.CA, err = issuedBy(cmd.Context(), c, issuer, signer, key, files); err != nil {
 				return err
 			}
 		}
 		if later.Offer != "" {
-			return offerPublications(cmd, &later, s.p, files)
+			return offerPublications(cmd, &later, s.p, files, s.checkReadable)
 		}
 		return s.run(cmd, files, outDir)
 	}, cli.ShowSummary)
@@ -231,7 +235,7 @@ func readIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error)
 // decides, but a disagreement may be a bug in either.
 func (s *submission) secondOpinion(it client.Item) {
 	if s.p.CA != nil {
-		return // Ordinary software already reads CA-issued certificates.
+		return // checkReadable covers CA-issued certificates.
 	}
 	cert, err := profile.Parse(it.DER)
 	if err == nil {
@@ -272,9 +276,23 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	return errors.Join(errs...)
 }
 
-// check checks that an item's receipt can be written. It runs before submitting, because a publication cannot
-// be undone.
+// checkReadable refuses a certificate that Go's TLS cannot read, unless --allow-unreadable is given.
+func (s *submission) checkReadable(it client.Item) error {
+	if s.allowUnreadable || s.p.CA == nil {
+		return nil
+	}
+	if refusal := ca.CheckReadable(it.DER); refusal != nil {
+		return fmt.Errorf("%s: %w", it.Name, refusal)
+	}
+	return nil
+}
+
+// check checks that an item can be used, and that its receipt can be written. It runs before submitting, because a
+// publication cannot be undone.
 func (s *submission) check(it client.Item) error {
+	if err := s.checkReadable(it); err != nil {
+		return err
+	}
 	s.secondOpinion(it)
 	dir := filepath.Dir(s.receipts(it))
 	if s.dryRun || s.written[dir] {

@@ -110,6 +110,7 @@ func (o *writing) add(r *report, cfg batch.ImporterConfig, sources []string) err
 }
 
 func newCheck() *cobra.Command {
+	var allowUnreadable bool
 	cmd := &cobra.Command{
 		Use:   "check [--report FILE] BATCH",
 		Short: "Validate a batch without a network",
@@ -118,6 +119,7 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 		Example: "  quorate batch check lot.batch",
 		Args:    cobra.ExactArgs(1),
 	}
+	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
 	return reportCommand(cmd, func(r *report, args []string) error {
 		if err := distinct(args[0], r.path); err != nil {
 			return err
@@ -134,6 +136,7 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 			}
 			r.summary = summary{Batch: f.ID().String(), Organisation: f.Organisation(), LineKey: fmt.Sprintf("%x", f.LineKey()),
 				Contents: fmt.Sprintf("%x", contents)}
+			f.AllowUnreadable = allowUnreadable
 			return f.Check(cmd.Context(), time.Now(), r.add)
 		})
 	})

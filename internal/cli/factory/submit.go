@@ -25,6 +25,8 @@ type submitting struct {
 	signing.Flags
 	receipts string
 	dryRun   bool
+
+	allowUnreadable bool
 }
 
 func newSubmit() *cobra.Command {
@@ -53,6 +55,7 @@ After the offer is submitted, run this command without --offer to get the receip
 	f.StringArrayVar(&s.Signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
 	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
 	f.BoolVar(&s.dryRun, "dry-run", false, "only show what would be published or refused")
+	cli.AllowUnreadableFlag(cmd, &s.allowUnreadable)
 	return reportCommand(cli.Require(cmd, "signer"), func(r *report, args []string) error {
 		if s.Offer != "" {
 			return withBatch(args[0], func(f *batch.File) error { return s.writeOffer(cmd, f) })
@@ -78,6 +81,7 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	if err != nil {
 		return err
 	}
+	f.AllowUnreadable = s.allowUnreadable
 	transactions, err := f.Transactions(cmd.Context(), session.Client)
 	if err != nil {
 		return err
@@ -102,6 +106,7 @@ func (s *submitting) run(r *report, f *batch.File) error {
 	if err := r.start(success, f.Len()); err != nil {
 		return err
 	}
+	f.AllowUnreadable = s.allowUnreadable
 	submitter := &batch.Submitter{Client: c, Uploader: keys[0], Countersigners: keys[1:], Now: time.Now}
 	var short []batch.Shortfall
 	if s.dryRun {
