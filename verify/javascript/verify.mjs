@@ -1,17 +1,6 @@
-#!/usr/bin/env node
-// An independent verifier of receipts, status proofs and status snapshots. It follows docs/reference/formats/README.md
-// and needs only Node's built-in modules, except that a post-quantum policy needs "npm ci" in this directory. It has its
-// own parsers, but some CDDL rules were ported from the one in Python. It does not follow changes of members.
-//
-//   node verify.mjs --policy FILE --receipt FILE [--status FILE] [--max-age SECONDS] [--now SECONDS] [--published-only] CERT
-//
-// It prints "good", "published", or the slug (short name) of the first check that fails. The exit code is 0 if it
-// accepts the certificate, 1 if it refuses it, and 3 if the result is indeterminate.
-//
+// The checks of receipts, status proofs and status snapshots. This module follows docs/reference/formats/README.md. It
+// has its own parsers, but some CDDL rules were ported from the verifier in Python.
 import crypto from "node:crypto";
-import fs from "node:fs";
-import process from "node:process";
-import { pathToFileURL } from "node:url";
 import zlib from "node:zlib";
 
 const { ml_dsa44 } = await import("@noble/post-quantum/ml-dsa.js").catch(() => ({}));
@@ -246,7 +235,7 @@ function signedBy(key, message, signature) {
 }
 // cosignedMLDSA verifies an ML-DSA-44 cosignature, which covers the subtree from entry 0 to the checkpoint's size.
 function cosignedMLDSA(k, note, sig) {
-  if (ml_dsa44 === undefined) throw new Error('a post-quantum policy needs @noble/post-quantum; run "npm ci"');
+  if (ml_dsa44 === undefined) throw new Error("a post-quantum policy needs the package @noble/post-quantum");
   const counted = (s) => bytes(String.fromCharCode(s.length) + s), range = Buffer.alloc(16);
   range.writeBigUInt64BE(note.size, 8);
   const message = Buffer.concat([bytes("subtree/v1\n\0"), counted(k.name), sig.subarray(0, 8), counted(note.origin), range, note.root]);
@@ -437,22 +426,3 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     throw e;
   }
 }
-
-function main(args) {
-  const options = { "--now": Math.floor(Date.now() / 1000), "--max-age": 86400, "--status": null };
-  while (args.length > 0) {
-    const name = args.shift();
-    if (name === "--published-only") options[name] = true;
-    else if (name === "--now" || name === "--max-age") options[name] = Number(args.shift());
-    else if (name.startsWith("--")) options[name] = fs.readFileSync(args.shift());
-    else options.cert = fs.readFileSync(name);
-  }
-  const pem = [...text(options.cert).matchAll(/-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----/gs)];
-  const isPEM = options.cert.includes("-----BEGIN");
-  const cert = !isPEM ? options.cert : pem.length === 1 ? Buffer.from(pem[0][1], "base64") : Buffer.alloc(0);
-  const slug = verdict(options["--policy"], options["--receipt"], options["--status"], cert, options["--now"], options["--max-age"], options["--published-only"]);
-  console.log(slug);
-  const unknown = ["stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired"];
-  return slug === "good" || slug === "published" ? 0 : unknown.includes(slug) ? 3 : 1;
-}
-if (import.meta.url === pathToFileURL(process.argv[1] ?? "").href) process.exit(main(process.argv.slice(2)));

@@ -1,15 +1,12 @@
-#!/usr/bin/python3
-"""An independent verifier of receipts, status proofs and status snapshots.
+"""The checks of receipts, status proofs and status snapshots.
 
-It follows docs/reference/formats/README.md and shares no code with the Go verifier. It prints "good", "published", or
-the slug (short name) of the first check that fails. The exit code is 0 if it accepts the certificate, 1 if it refuses
-it, and 3 if the result is indeterminate.
-
-A test deletes each line marked "# check" in turn, and expects a test vector to fail.
+This module follows docs/reference/formats/README.md and shares no code with the Go verifier. A test deletes each line
+marked "# check" in turn, and expects a test vector to fail.
 """
-import argparse, base64, calendar, contextlib, hashlib, re, sys, time, zlib
-from cryptography import exceptions, x509
+import base64, calendar, contextlib, hashlib, re, time, zlib
+from cryptography import exceptions
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+from . import dates, mldsa
 sha256 = lambda *parts: hashlib.sha256(b"".join(parts)).digest()
 b64, unb64 = lambda data: base64.b64encode(data).decode(), base64.b64decode
 class Refused(Exception): pass  # The message is the slug of the failed check.
@@ -104,10 +101,10 @@ TERM %= "suspended ([1-9][0-9]{0,19})((?: [a-z0-9-]{1,32})+)"
 @otherwise("bad-policy")
 def parse_policy(data, now, bad="bad-policy"):
     """Returns the log keys, the cosigner keys and the quorum size. A key is (name, note key id, public key)."""
-    def vkey(text, kind):
+    def vkey(text, sizes):
         name, id, key = text.split("+", 2)
         key = unb64(key)
-        need(text == "%s+%s+%s" % (name, id, b64(key)) and len(key) == 33 and key[0] == kind, bad)  # check
+        need(text == "%s+%s+%s" % (name, id, b64(key)) and key[0] in sizes and len(key) - 1 == sizes.get(key[0], 32), bad)  # check
         need(key_name_ok(name) and id == note_key_id(name, key).hex(), bad)  # check
         return name, bytes.fromhex(id), key[1:]
     need(len(data) <= 65536 and data[-1:] == b"\n" and not re.search(rb"[\0-\x08\x0b-\x1f\x7f]", data), bad)  # check
@@ -123,9 +120,9 @@ def parse_policy(data, now, bad="bad-policy"):
         word, name, *rest = re.findall("[^ \t]+", line.decode())
         need(word not in ("witness", "group") or key_name_ok(name) and name not in quorums, bad)  # check
         if word == "log":
-            logs.append(vkey(name, 1))
+            logs.append(vkey(name, {1: 32}))
         elif word == "witness":
-            witnesses.append(vkey(rest.pop(0), 4))
+            witnesses.append(vkey(rest.pop(0), {4: 32, 6: mldsa.KEY_SIZE}))
             quorums[name] = 1, [name]
         elif word == "group":
             k, *members = rest
@@ -141,6 +138,7 @@ def parse_policy(data, now, bad="bad-policy"):
     need(len(chosen) == 1 and len(groups) <= 1 and 1 <= len(logs) <= 32 and n <= 16, bad)  # check
     need(q == 0 or len(members) == n and groups in ([], chosen), bad)  # check
     need(len({x[0] for x in logs}) == 1, bad)  # check
+    need(len({len(x[2]) for x in witnesses}) <= 1, bad)  # check
     need(len({x[0] for x in witnesses}) == n and len({x[2] for x in keys}) == len(keys), bad)  # check
     n += len(terms.get(5, "").split())  # Suspended members are not witnesses.
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
@@ -184,6 +182,11 @@ def signed(keys, sig, data):
         with contextlib.suppress(ValueError, exceptions.InvalidSignature):
             return Ed25519PublicKey.from_public_bytes(key).verify(sig, data)
     raise Refused("bad-checkpoint")
+def subtree(cosigner, timestamp, note):
+    """Returns the message of an ML-DSA cosignature, which covers the entries from 0 to the checkpoint's size."""
+    _, origin, size, root, _ = note
+    counted = lambda name: bytes([len(name.encode())]) + name.encode()
+    return b"subtree/v1\n\0" + counted(cosigner) + timestamp + counted(origin) + size.to_bytes(16, "big") + root
 def proof(policy, file, rule, entry):
     """Verifies a tlog-proof. Returns its extra data and index, and the checkpoint's size, root, log number and time."""
     (logs, witnesses, q), (extra, index, path, note), times = policy, parse_proof(file), []
@@ -192,16 +195,21 @@ def proof(policy, file, rule, entry):
     (channel, number), (ours, _) = numbered(origin), numbered(logs[0][0])
     need(channel == ours, "wrong-origin")  # check
     logs = [(origin, note_key_id(origin, b"\1" + key), key) for _, _, key in logs]
-    for key in logs:
+    post_quantum = len(witnesses[0][2]) == mldsa.KEY_SIZE
+    for key in [] if post_quantum else logs:
         need(len(of(key)) <= 1, "bad-checkpoint")  # check
         for sig in of(key): signed([other[2] for other in logs if other[1] == key[1]], sig, body)  # check
-    need(any(map(of, logs)), "no-log-signature")  # check
+    need(post_quantum or any(map(of, logs)), "no-log-signature")  # check
+    need(not post_quantum or any(len(sig) == 12 + mldsa.SIGNATURE_SIZE for _, sig in sigs), "not-post-quantum")  # check
     for key in witnesses:
         need(len(of(key)) <= 1, "duplicate-cosigner")  # check
         for sig in of(key):
             times.append(int.from_bytes(sig[:8], "big"))
             need(0 < times[-1] < 2**63, "bad-checkpoint")  # check
-            signed([key[2]], sig[8:], b"cosignature/v1\ntime %d\n" % times[-1] + body)  # check
+            if post_quantum:
+                need(mldsa.verify(key[2], sig[8:], subtree(key[0], sig[:8], note)), "bad-checkpoint")  # check
+            else:
+                signed([key[2]], sig[8:], b"cosignature/v1\ntime %d\n" % times[-1] + body)  # check
     need(len(times) >= q, "quorum-not-reached")  # check
     need(included(index, size, sha256(b"\0", entry(extra)), path, root), "not-included")  # check
     return extra, index, size, root, number, sorted(times, reverse=True)[q - 1]
@@ -281,22 +289,9 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         need(now - when <= max_age, "stale")  # check
         need(when - now <= 300, "from-the-future")  # check
         need(bits != 2, "suspended")  # check
-        with otherwise("bad-certificate-file"): dates = x509.load_der_x509_certificate(cert)
-        need(now >= calendar.timegm(dates.not_valid_before.timetuple()), "not-yet-valid")  # check
-        need(now <= calendar.timegm(dates.not_valid_after.timetuple()), "validity-ended")  # check
+        with otherwise("bad-certificate-file"): not_before, not_after = dates.validity(cert)
+        need(now >= not_before, "not-yet-valid")  # check
+        need(now <= not_after, "validity-ended")  # check
         return "good"
     except Refused as refused:
         return str(refused)
-
-if __name__ == "__main__":
-    args, now = argparse.ArgumentParser(), int(time.time())
-    for n in ("--policy", "--receipt", "--status", "cert"): args.add_argument(n, type=lambda n: open(n, "rb").read())
-    for n, default in (("--now", now), ("--max-age", 86400)): args.add_argument(n, type=int, default=default)
-    args.add_argument("--published-only", action="store_true")
-    a = args.parse_args()
-    pem = re.findall(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", a.cert, re.S)
-    cert = a.cert if b"-----BEGIN" not in a.cert else unb64(pem[0]) if len(pem) == 1 else b""
-    slug = verdict(a.policy, a.receipt, a.status, cert, a.now, a.max_age, a.published_only)
-    print(slug)
-    unknown = ("stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired")
-    sys.exit(0 if slug in ("good", "published") else 3 if slug in unknown else 1)

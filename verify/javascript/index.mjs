@@ -1,0 +1,51 @@
+// Verifies offline that a certificate is published on a Quorate ledger, and is good. The package follows
+// docs/reference/formats/README.md. It does not follow changes of membership. A post-quantum trust policy needs the
+// optional package @noble/post-quantum.
+import { verdict } from "./verify.mjs";
+
+const INDETERMINATE = ["stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired"];
+
+/** The certificate was not verified as good. */
+export class Refused extends Error {
+  constructor(reason) {
+    super(reason);
+    this.name = "Refused";
+    /** The first check that failed, such as "revoked". See docs/reference/reasons.md. */
+    this.reason = reason;
+    /** Whether a newer policy or status proof might verify the certificate. */
+    this.indeterminate = INDETERMINATE.includes(reason);
+  }
+}
+
+/**
+ * Returns only if the certificate is published, good and within its dates. It is synchronous.
+ *
+ * @param {Uint8Array} certificate One certificate in DER or PEM.
+ * @param {object} proofs
+ * @param {Uint8Array} proofs.policy The trust policy, the only trusted input.
+ * @param {Uint8Array} proofs.receipt The content of a .tlog-proof file.
+ * @param {?Uint8Array} proofs.status A status proof or a snapshot.
+ * @param {number} [proofs.maxAge] How old the status may be, in seconds.
+ * @param {number} [proofs.now] Replaces the clock, in seconds since 1970.
+ * @throws {Refused}
+ */
+export function verify(certificate, { policy, receipt, status, maxAge = 86400, now = currentTime(), ...unknown }) {
+  if (Object.keys(unknown).length > 0) throw new TypeError(`unknown option ${Object.keys(unknown)[0]}`);
+  if (!Number.isInteger(now) || !Number.isInteger(maxAge)) {
+    throw new TypeError("now and maxAge must be whole numbers of seconds");
+  }
+  const result = verdict(Buffer.from(policy), Buffer.from(receipt), status ? Buffer.from(status) : null,
+    der(Buffer.from(certificate)), now, maxAge, false);
+  if (result !== "good") throw new Refused(result);
+}
+
+const currentTime = () => Math.floor(Date.now() / 1000);
+
+// der returns the DER of a certificate, or no bytes if a PEM file does not have exactly one.
+function der(certificate) {
+  const text = certificate.toString("latin1");
+  // DER may contain any text, so its header decides.
+  if (/^\x30[\x81\x82]/.test(text) || !text.includes("-----BEGIN")) return certificate;
+  const blocks = [...text.matchAll(/-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----/gs)];
+  return Buffer.from(blocks.length === 1 ? blocks[0][1] : "", "base64");
+}

@@ -1,0 +1,59 @@
+"""Verifies offline that a certificate is published on a Quorate ledger, and is good.
+
+    try:
+        quorate_verify.verify(certificate, policy=policy, receipt=receipt, status=status, max_age=3600)
+    except quorate_verify.Refused as refused:
+        print(refused.reason)
+
+The package follows docs/reference/formats/README.md. It does not follow changes of membership.
+"""
+import base64
+import binascii
+import re
+import time
+
+from . import core
+
+__all__ = ["Refused", "verify"]
+
+_INDETERMINATE = ("stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired")
+
+
+class Refused(Exception):
+    """The certificate was not verified as good.
+
+    reason names the first check that failed, such as "revoked" (see docs/reference/reasons.md). indeterminate is true
+    if a newer policy or status proof might verify the certificate.
+    """
+
+    def __init__(self, reason: str):
+        super().__init__(reason)
+        self.reason = reason
+        self.indeterminate = reason in _INDETERMINATE
+
+
+def verify(certificate: bytes, *, policy: bytes, receipt: bytes, status: bytes | None, max_age: int = 86400,
+           now: int | None = None) -> None:
+    """Returns only if the certificate is published, good and within its dates. Otherwise it raises Refused.
+
+    certificate is one certificate in DER or PEM. policy is the trust policy, the only trusted input. receipt is the
+    content of a .tlog-proof file. status is a status proof or a snapshot, which may be max_age seconds old. now
+    replaces the clock, in seconds since 1970.
+    """
+    now = int(time.time()) if now is None else now
+    if type(now) is not int or type(max_age) is not int:
+        raise TypeError("now and max_age must be whole numbers of seconds")
+    result = core.verdict(policy, receipt, status, _der(certificate), now, max_age, False)
+    if result != "good":
+        raise Refused(result)
+
+
+def _der(certificate):
+    """Returns the DER of a certificate, or no bytes if a PEM file does not have exactly one."""
+    if certificate[:2] in (b"\x30\x81", b"\x30\x82") or b"-----BEGIN" not in certificate:
+        return certificate  # DER may contain any text, so its header decides.
+    blocks = re.findall(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", certificate, re.S)
+    try:
+        return base64.b64decode(blocks[0]) if len(blocks) == 1 else b""
+    except binascii.Error:
+        return b""

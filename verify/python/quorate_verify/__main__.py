@@ -1,0 +1,4 @@
+"""Runs the command quorate-verify for "python3 -m quorate_verify"."""
+from .command import main
+
+main()
