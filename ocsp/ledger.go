@@ -112,8 +112,9 @@ var states = map[ledger.Status]State{ledger.Good: Good, ledger.Suspended: Suspen
 // hashNumbers maps hashes to the algorithm numbers of ledger.CertIDKey.
 var hashNumbers = map[crypto.Hash]uint8{crypto.SHA1: 1, crypto.SHA256: 2, crypto.SHA384: 3}
 
-// maxSerial is the maximum length of a published certificate's serial number, in content octets.
-const maxSerial = 20
+// maxSerial is the maximum length of a published certificate's serial number, in content octets. A CA-issued
+// certificate may have more than the 20 of RFC 5280.
+const maxSerial = 33
 
 // Status implements Source.
 func (s *LedgerSource) Status(ctx context.Context, id CertID) (CertStatus, error) {
