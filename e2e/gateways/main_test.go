@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -31,6 +32,8 @@ func TestMain(m *testing.M) {
 	os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin")
 	os.Exit(harness.Main(m, "quorate"))
 }
+
+const recipeDirectory = "../../docs/guides/gateway"
 
 // prelude starts every script. A device is a directory with its identity in cert.pem and key.pem.
 const prelude = `
@@ -76,6 +79,29 @@ type site struct {
 	port  string   // stands for the port that a recipe listens on
 	// replacements are pairs of a text in the recipes and what stands for it.
 	replacements []string
+
+	received    *requestLog // of the application
+	killGateway func()      // ends the last "quorate gateway"
+}
+
+// A requestLog holds the headers of requests.
+type requestLog struct {
+	mu      sync.Mutex
+	headers []http.Header
+}
+
+func (l *requestLog) add(r *http.Request) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.headers = append(l.headers, r.Header.Clone())
+}
+
+// take empties the log, and returns what it held.
+func (l *requestLog) take() (headers []http.Header) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	headers, l.headers = l.headers, nil
+	return headers
 }
 
 // newSite returns a site without a consortium. Its path is short enough for sockets.
@@ -120,12 +146,13 @@ func (s *site) write(name, content string) {
 // install copies a file of docs/guides/gateway to the site.
 func (s *site) install(recipe, name string) {
 	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../docs/guides/gateway", recipe))
+	text, err := os.ReadFile(filepath.Join(recipeDirectory, recipe))
 	testkit.Check(s.t, err)
 	s.write(name, strings.NewReplacer(slices.Concat(s.replacements, []string{
 		"/etc/quorate", s.path("etc/quorate"), "/var/lib/", s.path("var/lib") + "/", "/run/", s.path("run") + "/",
 		"127.0.0.1:8451", "127.0.0.1:0", "listen 443", "listen 127.0.0.1:" + s.port, "bind :443", "bind 127.0.0.1:" + s.port,
-		"https://:443", "https://:" + s.port, `"reload_interval": "30s"`, `"reload_interval": "1s"`})...).Replace(string(text)))
+		"https://:443", "https://:" + s.port, `":8443"`, `"127.0.0.1:` + s.port + `"`,
+		`"reload_interval": "30s"`, `"reload_interval": "1s"`})...).Replace(string(text)))
 }
 
 // replacePort lets a free port stand for one in the recipes, and returns it.
@@ -140,22 +167,18 @@ func (s *site) replacePort(port string) string {
 // gateway runs "quorate gateway" with a recipe's configuration.
 func (s *site) gateway(recipe string) {
 	s.install(recipe+"/gateway.json", "etc/quorate/gateway.json")
-	s.quorate("gateway", "--config", "etc/quorate/gateway.json")
+	s.killGateway = s.quorate("gateway", "--config", "etc/quorate/gateway.json")
 }
 
 // application runs the server behind a proxy. It answers with the identity headers that it receives. At /stream
 // it then keeps the response open.
 func (s *site) application() {
+	s.received = &requestLog{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.received.add(r)
 		fmt.Fprint(w, "welcome")
 		for _, name := range []string{"X-Quorate-DID", "X-Quorate-Vendor", "X-Quorate-Serial", "X-Client-Certificate"} {
 			fmt.Fprint(w, " ", r.Header.Values(name))
-		}
-		if r.Header.Get("X_Quorate_DID")+r.Header.Get("X.Quorate.DID") != "" {
-			fmt.Fprint(w, " and a forged header")
-		}
-		if upgrade := r.Header.Values("Upgrade"); upgrade != nil {
-			fmt.Fprint(w, " upgrade ", upgrade)
 		}
 		if r.URL.Path == "/stream" {
 			w.(http.Flusher).Flush()
@@ -174,25 +197,27 @@ func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// background runs a program with all its children until the test ends, and returns its standard output.
-func (s *site) background(args ...string) io.Reader {
+// background runs a program with all its children until the test ends or kill is called.
+func (s *site) background(args ...string) (stdout io.Reader, kill func()) {
 	s.t.Helper()
 	cmd := s.command(context.Background(), args...)
 	cmd.Stderr, cmd.SysProcAttr = s.t.Output(), &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.StdoutPipe()
 	testkit.Check(s.t, err)
 	testkit.Check(s.t, cmd.Start())
-	s.t.Cleanup(func() {
+	kill = sync.OnceFunc(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // It may have ended already.
 		_ = cmd.Wait()
 	})
-	return out
+	s.t.Cleanup(kill)
+	return out, kill
 }
 
 // quorate runs the binary in the background, and waits until it is ready.
-func (s *site) quorate(args ...string) {
+func (s *site) quorate(args ...string) (kill func()) {
 	s.t.Helper()
-	out, ready := s.background(append([]string{"quorate"}, args...)...), make(chan bool, 2)
+	out, kill := s.background(append([]string{"quorate"}, args...)...)
+	ready := make(chan bool, 2)
 	go func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			if strings.HasPrefix(lines.Text(), "ready") && len(ready) == 0 {
@@ -204,11 +229,12 @@ func (s *site) quorate(args ...string) {
 	select {
 	case ok := <-ready:
 		if ok {
-			return
+			return kill
 		}
 	case <-time.After(2 * harness.Patience):
 	}
 	s.t.Fatalf("quorate %v did not become ready", args)
+	return nil
 }
 
 // daemon runs a server as systemd would. The site's systemctl sends it a signal, and it starts again whenever it ends.

@@ -3,9 +3,13 @@
 package gateways
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
@@ -16,6 +20,81 @@ func newOperatorSite(t *testing.T, peers ...string) *site {
 	s.application()
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 	return s
+}
+
+// An httpRecipe is a recipe of docs/guides/gateway that has an HTTP application behind it.
+type httpRecipe struct {
+	peer  string // a program in $PATH, or the path of one from conda-forge
+	gate  bool   // its tests run outside the soak too
+	start func(*site)
+
+	webSockets  bool     // it passes WebSockets on
+	readsFiles  bool     // it keeps working without the gateway
+	moreHeaders []string // that identify the client, beyond those of all recipes
+}
+
+// httpRecipes returns the recipes by the names of their directories. TestAttacks runs against each.
+func httpRecipes() map[string]httpRecipe {
+	forwardAuth := func(s *site) { s.nginx("nginx-forward-auth") }
+	return map[string]httpRecipe{
+		"nginx-forward-auth": {peer: "nginx", gate: true, start: forwardAuth},
+		"device-to-device":   {peer: "nginx", start: forwardAuth},
+		"nginx-ocsp":         {peer: "nginx", readsFiles: true, start: func(s *site) { s.nginx("nginx-ocsp") }},
+		"nginx-streams":      {peer: newNginx, webSockets: true, start: (*site).nginxStreams},
+		"haproxy":            {peer: "haproxy", gate: true, webSockets: true, readsFiles: true, start: (*site).haproxy},
+		"caddy":              {peer: "caddy", webSockets: true, start: (*site).caddy},
+		"traefik": {peer: traefik, webSockets: true, start: (*site).traefik,
+			moreHeaders: []string{"X-Forwarded-Tls-Client-Cert"}},
+	}
+}
+
+// Programs that Debian lacks, or has in too old a version.
+const (
+	newNginx = "/opt/proxies/bin/nginx"
+	traefik  = "/opt/proxies/bin/traefik"
+)
+
+// startRecipe returns a site of newOperatorSite that runs one of httpRecipes.
+func startRecipe(t *testing.T, name string) *site {
+	recipe := httpRecipes()[name]
+	if !recipe.gate {
+		testtier.Soak(t)
+	}
+	if filepath.IsAbs(recipe.peer) {
+		testtier.CondaPeer(t, recipe.peer)
+	} else {
+		testtier.Peer(t, recipe.peer)
+	}
+	s := newOperatorSite(t)
+	s.run(`cd etc/quorate/tls # Traefik authenticates itself to the gateway.
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=traefik \
+			-keyout proxy.key -out proxy.crt`)
+	s.write("auth.port", s.replacePort("8450"))
+	s.gateway(name)
+	recipe.start(s)
+	return s
+}
+
+func (s *site) nginxStreams() {
+	s.write("bin/nginx", "#!/bin/sh\nexec "+newNginx+` "$@"`)
+	s.nginx("nginx-streams")
+}
+
+func (s *site) haproxy() {
+	s.install("haproxy/haproxy.cfg", "haproxy.cfg")
+	s.daemon("USR2", "haproxy -W -db -f haproxy.cfg")
+}
+
+func (s *site) caddy() {
+	s.install("caddy/Caddyfile", "devices.caddy")
+	s.write("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}\nimport devices.caddy\n")
+	s.background("env", "HOME="+s.dir, "caddy", "run")
+}
+
+func (s *site) traefik() {
+	s.install("traefik/devices.yaml", "devices.yaml")
+	s.daemon("HUP", traefik+" --global.checkNewVersion=false --entryPoints.devices.address=127.0.0.1:$PORT"+
+		" --providers.file.filename=devices.yaml")
 }
 
 // A client is a script that connects with the certificate in $CERT and the key in $KEY.
@@ -52,25 +131,10 @@ func (s *site) checkDevices(c client) {
 // curl also sends forged identity headers, and the good device's certificate in $CLAIM.
 const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)}"
 	curl -sS --cacert etc/quorate/tls/own.crt ${CERT:+--cert $CERT --key $KEY} -H "X-Client-Certificate: $CLAIM" \
-		-H 'X-Quorate-DID: forged' -H 'X_Quorate_DID: forged' -H 'X.Quorate.DID: forged' \
-		-H 'X-Quorate-Vendor: forged' -H 'X-Quorate-Serial: forged' https://localhost:$PORT/`
-
-// checkUpgrades checks that a device can ask the application for a WebSocket, but not for a tunnel with headers of its own.
-func (s *site) checkUpgrades() {
-	s.t.Helper()
-	script := client{script: curl + ` --http1.1 -H 'Connection: Upgrade, HTTP2-Settings' -H 'HTTP2-Settings: AAMAAABk' `}.as("GOOD")
-	s.expect(script+`-H 'Upgrade: websocket'`, `upgrade \[websocket\] ok$`)
-	for _, headers := range []string{`-H 'Upgrade: h2c'`, `-H 'Upgrade: websocket, H2C'`, `-H 'Upgrade: h2c' -H 'Upgrade: websocket'`} {
-		if out := s.run(script + headers); strings.Contains(strings.ToLower(out), "h2c") {
-			s.t.Errorf("with %s, the application answers %s", headers, out)
-		}
-	}
-}
+		-H 'X-Quorate-DID: forged' https://localhost:$PORT/`
 
 func TestNginxForwardAuth(t *testing.T) {
-	s := newOperatorSite(t, "nginx")
-	s.gateway("nginx-forward-auth")
-	s.nginx("nginx-forward-auth")
+	s := startRecipe(t, "nginx-forward-auth")
 	c := client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`,
 		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[-----BEGIN\S+\] ok$`}
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
@@ -83,20 +147,14 @@ func TestNginxForwardAuth(t *testing.T) {
 }
 
 func TestNginxOCSP(t *testing.T) {
-	testtier.Soak(t)
-	s := newOperatorSite(t, "nginx")
-	s.gateway("nginx-ocsp")
-	s.nginx("nginx-ocsp")
+	s := startRecipe(t, "nginx-ocsp")
 	s.checkDevices(client{script: curl, admitted: `^welcome \[\] \[\] \[\] \[-----BEGIN\S+\] ok$`,
 		refused: `SSL certificate error`, unknown: `SSL certificate error`})
 }
 
 func TestHAProxy(t *testing.T) {
 	testtier.Soak(t)
-	s := newOperatorSite(t, "haproxy")
-	s.gateway("haproxy")
-	s.install("haproxy/haproxy.cfg", "haproxy.cfg")
-	s.daemon("USR2", "haproxy -W -db -f haproxy.cfg")
+	s := startRecipe(t, "haproxy")
 	s.checkDevices(client{script: "CLAIM=forged\n" + curl, admitted: `^welcome \[\] \[\] \[\] \[MII\S+\] ok$`,
 		refused: `alert certificate revoked`, unknown: `alert unknown ca`})
 }
@@ -108,38 +166,47 @@ func (s *site) checkForwardAuth() {
 	c := client{script: `CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)
 		cat $CERT GOOD/cert.pem > chain.pem; CERT=chain.pem
 		` + curl + ` -H "X-Forwarded-Tls-Client-Cert: $CLAIM" -H "Client-Cert: :$CLAIM:" -w '%{http_code} %header{x-quorate-reason}'`,
-		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[\S+\]200 ok$`,
+		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[\S*\]200 ok$`,
 		refused:  `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
 	s.expect("CERT=\n"+curl, `^curl: .* failed$`)
-	s.expect(c.as("GOOD")+` --http1.1 -H 'Connection: X-Quorate-DID, X-Quorate-Vendor, X-Quorate-Serial'`, c.admitted)
-	s.checkUpgrades()
 	s.checkDevices(c)
 }
 
-func TestCaddy(t *testing.T) {
-	testtier.Soak(t)
-	s := newOperatorSite(t, "caddy")
-	s.replacePort("8450")
-	s.gateway("caddy")
-	s.install("caddy/Caddyfile", "devices.caddy")
-	s.write("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}\nimport devices.caddy\n")
-	s.background("env", "HOME="+s.dir, "caddy", "run")
-	s.checkForwardAuth()
-}
+func TestCaddy(t *testing.T) { startRecipe(t, "caddy").checkForwardAuth() }
 
 func TestTraefik(t *testing.T) {
-	testtier.Soak(t)
-	traefik := testtier.CondaPeer(t, "/opt/proxies/bin/traefik")
-	s := newOperatorSite(t)
-	s.run(`cd etc/quorate/tls
-		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=traefik -keyout proxy.key -out proxy.crt`)
-	port := s.replacePort("8450")
-	s.gateway("traefik")
-	s.install("traefik/devices.yaml", "devices.yaml")
-	s.daemon("HUP", traefik+" --global.checkNewVersion=false --entryPoints.devices.address=127.0.0.1:$PORT --providers.file.filename=devices.yaml")
+	s := startRecipe(t, "traefik")
 	s.checkForwardAuth()
-	s.expect(`curl -si --cacert etc/quorate/tls/own.crt --cert GOOD/op.pem --key GOOD/op.key https://127.0.0.1:`+port, `proxy-not-authenticated`)
+	s.expect(`curl -si --cacert etc/quorate/tls/own.crt --cert GOOD/op.pem --key GOOD/op.key \
+		https://127.0.0.1:$(cat auth.port)`, `proxy-not-authenticated`)
+}
+
+// TestSmallTLSStacks checks what the guide says about clients that need short records or AES-CCM-8.
+func TestSmallTLSStacks(t *testing.T) {
+	t.Parallel()
+	guide := string(testkit.Must(os.ReadFile(filepath.Join(recipeDirectory, "README.md"))))
+	s := newSite(t, "nginx")
+	s.up("--members", "1", "--no-services")
+	s.application()
+	s.run(`OP_ONE_HTTP=file://$PWD; mkdir ca; : > ca/chain.pem; install_files
+		manufacture A; quorate submit --signer q/orgs/acme-cells/line.key A/cert.pem`)
+	s.replacements = append(s.replacements, "ssl_verify_client ",
+		regexp.MustCompile(`ssl_ciphers .*;`).FindString(guide)+" ssl_verify_client ")
+	proxy := s.replacePort("8450")
+	s.replacements = append(s.replacements, `"forward_auth"`, `"tls": {"certificate": "tls/own.crt", "key": "tls/own.key"},
+		"tls_proxies": [{"listen": "127.0.0.1:`+proxy+`", "backend": "127.0.0.1:1"}], "forward_auth"`)
+	s.gateway("device-to-device")
+	s.nginx("nginx-forward-auth")
+	connect := func(port, options string) string {
+		return `printf 'GET / HTTP/1.0\r\n\r\n' | openssl s_client -ign_eof -tlsextdebug -tls1_2 -cert A/cert.pem \
+			-key A/key.pem -connect 127.0.0.1:` + port + " " + options
+	}
+	const ccm8, short = "-cipher ECDHE-ECDSA-AES128-CCM8", "-maxfraglen 512"
+	s.eventually(connect(s.port, ccm8+" "+short), `server extension "max fragment length".*AES128-CCM8.*welcome`)
+	s.expect(connect(proxy, ccm8), `handshake failure`)
+	s.expect(`{ `+connect(proxy, short)+` || true; } | grep -o 'server extension "[^"]*' | grep -c 'fragment\|renegotiation'`,
+		`\b1 ok$`)
 }
 
 // TestOneDeviceCannotCauseReloads lets a device enrol and revoke again and again, with only its own keys.

@@ -112,11 +112,10 @@ func TestMosquitto(t *testing.T) {
 // TestNginxStreams ends streams through nginx for each cause on the ledger. It also moves a device to another zone.
 func TestNginxStreams(t *testing.T) {
 	testtier.Soak(t)
-	nginx := testtier.CondaPeer(t, "/opt/proxies/bin/nginx")
+	testtier.CondaPeer(t, newNginx)
 	s := newSite(t)
 	s.up("--members", "1")
 	s.application()
-	s.write("bin/nginx", "#!/bin/sh\nexec "+nginx+` "$@"`)
 	s.write("zones.csv", "vendor,serial,zone\nacme-cells,ACME-GOOD,cn/beijing/haidian\nacme-cells,ACME-NEAR,cn/beijing2\n"+
 		"acme-cells,ACME-MOVED,cn/beijing\nacme-cells,ACME-RETURNED,cn/beijing\nacme-cells,ACME-REVOKED,cn/beijing\n")
 	s.run(`install_files; quorate serve inventory import zones.csv
@@ -128,13 +127,12 @@ func TestNginxStreams(t *testing.T) {
 			-addext 1.3.6.1.4.1.32473.1.2=ASN1:UTF8String:cn/beijing
 		openssl cmp -cmd p10cr -csr CLAIMS/csr -server $OP_ONE_HTTP/.well-known/cmp -cert CLAIMS/cert.pem -key CLAIMS/key.pem \
 			-extracerts CLAIMS/cert.pem -trusted $OP_ONE_CA -certout CLAIMS/op.pem`)
-	s.replacements = append(s.replacements, `":8443"`, `"127.0.0.1:`+s.port+`"`, `"holders": ["op-one"]`, `"zones": ["op-one:cn/beijing"]`)
+	s.replacements = append(s.replacements, `"holders": ["op-one"]`, `"zones": ["op-one:cn/beijing"]`)
 	s.gateway("nginx-streams")
-	s.nginx("nginx-streams")
+	s.nginxStreams()
 
 	c := client{script: curl, refused: `alert bad certificate`}
 	s.eventually(c.as("GOOD"), `^welcome \[`+didOf("GOOD")+`\] \[acme-cells\] \[ACME-GOOD\] \[\] ok$`)
-	s.checkUpgrades()
 	for _, script := range []string{c.as("NEAR"), c.as("CLAIMS"), c.selfIssued("GOOD")} {
 		s.expect(script, c.refused)
 	}

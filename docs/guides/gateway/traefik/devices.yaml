@@ -47,9 +47,9 @@ http:
           cert: /etc/quorate/tls/proxy.crt
           key: /etc/quorate/tls/proxy.key
         authRequestHeaders: [X-Forwarded-Tls-Client-Cert]
-        # This replaces the headers of the same names that a client sends. Many applications read an underscore or a
-        # dot as a hyphen, so it removes those forms too.
-        authResponseHeadersRegex: (?i)^X.Quorate.
+        # This replaces the headers of the same names that a client sends. Many applications read any punctuation
+        # as a hyphen, so it removes every name with other punctuation too.
+        authResponseHeadersRegex: (?i)^X-Quorate-|^X-Client-Certificate$|[^-0-9a-z]
   services:
     application:
       loadBalancer:
