@@ -204,7 +204,7 @@ function parsePolicy(raw, now) {
     need(logs.length >= 1 && logs.length <= 32 && witnesses.length <= 16 && logs.every((l) => l.name === logs[0].name), "number");
     need(distinct([...logs, ...witnesses].map((k) => text(k.key))) && distinct(witnesses.map((k) => k.name)), "twice");
     need(witnesses.every((k) => k.type === witnesses[0].type), "two kinds");
-    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k };
+    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length + (terms.suspended ?? 0) };
   });
   need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
   need(terms.expires === undefined || now < terms.expires, "policy-expired");
