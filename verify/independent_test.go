@@ -239,9 +239,9 @@ func conjuncts(condition string) []string {
 
 // edits disable the checks that are not separate statements. Each is a pair of old and new text.
 var edits = [][2]string{
-	{"reverse=True)[f]", "reverse=True)[0]"},
-	{"reverse=True)[f]", "reverse=True)[f - 1]"},
-	{"reverse=True)[f]", "reverse=True)[-1]"},
+	{"reverse=True)[q - 1]", "reverse=True)[0]"},
+	{"reverse=True)[q - 1]", "reverse=True)[q - 2]"},
+	{"reverse=True)[q - 1]", "reverse=True)[-1]"},
 	{"(name, sig[:4]) == key[:2]", "sig[:4] == key[1]"},
 	{"(name, sig[:4]) == key[:2]", "name == key[0]"},
 	{" if other[1] == key[1]]", "]"},

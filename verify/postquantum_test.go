@@ -111,6 +111,10 @@ func postQuantumVectors(t testing.TB, classical []vector) (out []vector) {
 	signatures("one member twice", "duplicate-cosigner", func(s []tlog.Signature) []tlog.Signature { return append(s[:3], s[2]) })
 	signatures("another time", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes[7] ^= 1; return s })
 	signatures("a changed signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes[99] ^= 1; return s })
+	signatures("padded hints", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature {
+		s[1].Bytes[len(s[1].Bytes)-5] ^= 1 // the last position, which is almost always unused
+		return s
+	})
 	signatures("a short signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes = s[1].Bytes[:72]; return s })
 	return out
 }
