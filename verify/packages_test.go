@@ -174,7 +174,8 @@ const javaScriptVectors = `
 import fs from "node:fs";
 import { verify } from "quorate-verify";
 for (const v of JSON.parse(fs.readFileSync("vectors.json"))) {
-  const [policy, receipt, status, cert] = [v.Policy, v.Receipt, v.Status, v.Cert].map((x) => Buffer.from(x ?? "", "base64"));
+  const [policy, receipt, status, cert] = [v.Policy, v.Receipt, v.Status, v.Cert]
+    .map((x) => Buffer.from(x ?? "", "base64"));
   try {
     verify(cert, { policy, receipt, status: v.Status === null ? null : status, now: v.Now, maxAge: v.MaxAge });
     console.log("good");

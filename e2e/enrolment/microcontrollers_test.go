@@ -25,5 +25,7 @@ func TestMicrocontrollers(t *testing.T) {
 	guide := testkit.Must(os.ReadFile(s.path("README.md")))
 	s.run(string(regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(guide)[1]), `2 published, 0 refused`)
 	// Each program has saved the key of its certificate.
-	s.run(`for n in 1 2; do cmp <(openssl pkey -in $n.key -pubout) <(openssl x509 -in certs/$n.der -noout -pubkey); done`)
+	s.run(`for n in 1 2; do
+		cmp <(openssl pkey -in $n.key -pubout) <(openssl x509 -in certs/$n.der -noout -pubkey)
+	done`)
 }

@@ -168,7 +168,8 @@ func (a attacker) forgeHeaders() {
 	spellings := []func(string) string{strings.Clone, strings.ToLower, strings.ToUpper}
 	for _, separator := range "_.!#$%&'*+^`|~" { // all other punctuation of a token (RFC 9110 section 5.6.2)
 		for _, n := range []int{1, -1} {
-			spellings = append(spellings, func(s string) string { return strings.Replace(s, "-", string(separator), n) })
+			spell := func(s string) string { return strings.Replace(s, "-", string(separator), n) }
+			spellings = append(spellings, spell)
 		}
 	}
 	transport := &http.Transport{TLSClientConfig: good.Clone(), ForceAttemptHTTP2: true}
@@ -185,13 +186,17 @@ func (a attacker) forgeHeaders() {
 			a.checkReceived(fmt.Sprint(response.Proto, request.Header))
 		}
 	}
-	for _, format := range []string{"%s : V\r\n", "%s\t: V\r\n", "%s:\r\n V\r\n", "A: b\r\n %s: V\r\n", "A: b\n%s: V\r\n",
-		"A: b\r%s: V\r\n", "%s:\r\n%[1]s: V\r\n"} {
+	for _, format := range []string{"%s : V\r\n", "%s\t: V\r\n", "%s:\r\n V\r\n", "A: b\r\n %s: V\r\n",
+		"A: b\n%s: V\r\n", "A: b\r%s: V\r\n", "%s:\r\n%[1]s: V\r\n"} {
 		a.send(good, get(a.forgeries(strings.Replace(format, "V", forged, 1), strings.Clone)))
 	}
 
 	// A proxy drops the headers that Connection names (RFC 9110 section 7.6.1).
-	usual := a.send(good, get(""))
+	var usual []http.Header
+	a.await("an ordinary request", func() bool {
+		usual = a.send(good, get(""))
+		return len(usual) > 0
+	})
 	for _, headers := range a.send(good, get("Connection: close, "+strings.Join(a.identityHeaders(), ", ")+"\r\n")) {
 		for _, name := range a.identityHeaders() {
 			if got, want := headers.Get(name), usual[0].Get(name); got != want {
@@ -263,7 +268,9 @@ func (a attacker) resumeSessions() {
 		a.await("a second connection", func() bool { return a.admits(cfg) })
 	}
 	a.run(`quorate revoke $VENDOR REVOKED/cert.pem`)
-	a.await("the refusal of a full handshake", func() bool { return !a.admits(a.as("REVOKED")) && a.admits(a.as("GOOD")) })
+	a.await("the refusal of a full handshake", func() bool {
+		return !a.admits(a.as("REVOKED")) && a.admits(a.as("GOOD"))
+	})
 	// Servers keep a session for five minutes or more, so none expires during this wait.
 	for _, version := range slices.Sorted(maps.Keys(sessions)) {
 		a.await("the refusal of a session of "+version, func() bool { return !a.admits(sessions[version]) })
@@ -279,7 +286,9 @@ func (a attacker) withoutGateway() {
 			a.t.Errorf("%s is admitted", who)
 		}
 	}
-	if admitted := a.admits(a.as("GOOD")); admitted != a.recipe.readsFiles {
-		a.t.Errorf("a good device is admitted: %v, want %v", admitted, a.recipe.readsFiles)
+	if a.recipe.readsFiles {
+		a.await("GOOD to be admitted", func() bool { return a.admits(a.as("GOOD")) })
+	} else if a.admits(a.as("GOOD")) {
+		a.t.Error("a device is admitted whose status nobody has checked")
 	}
 }

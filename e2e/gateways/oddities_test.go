@@ -34,6 +34,9 @@ func oddities() map[string]func(*draft) {
 	more := func(oid, critical, value string) func(*draft) {
 		return func(d *draft) { d.more = extension(oid, critical, value) }
 	}
+	alsoNamed := func(tag int, name string) func(*draft) {
+		return func(d *draft) { d.setNames(element(0x82, d.dnsName), element(tag, name)) }
+	}
 	self := func(change func(*draft)) func(*draft) { return func(d *draft) { d.selfIssued = true; change(d) } }
 	withNull := func(d *draft) { d.algorithm = element(sequence, oidSHA256WithECDSA, "\x05\x00") }
 	generalized := func(d *draft) { d.notAfter = element(generalizedTime, "20"+d.notAfter[2:]) }
@@ -65,8 +68,8 @@ func oddities() map[string]func(*draft) {
 		"empty-subject":    func(d *draft) { d.subject = nil },
 		"one-rdn":          func(d *draft) { d.subject = []string{element(set, d.subject[0][2:], d.subject[1][2:])} },
 		"only-common-name": func(d *draft) { d.subject = []string{attribute(oidCommonName, utf8String, d.serial)} },
-		"odd-dns-name":     func(d *draft) { d.setNames(element(0x82, d.dnsName), element(0x82, "A_b."+d.dnsName+".")) },
-		"odd-uri":          func(d *draft) { d.setNames(element(0x82, d.dnsName), element(0x86, ":no scheme")) },
+		"odd-dns-name":     alsoNamed(0x82, "A_b.acme-cells.example."),
+		"odd-uri":          alsoNamed(0x86, ":no scheme"),
 
 		"explicit-not-ca": notCA,
 		"explicit-false":  more(oidPrivate, element(boolean, "\x00"), ""),
@@ -131,8 +134,9 @@ func TestOddities(t *testing.T) {
 // issue registers a CA, and writes the devices' files.
 func (s *oddSite) issue() {
 	s.run(`install_files
-		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -config /dev/null -keyout ca.key -out ca.pem \
-			-subj /CN=CA -days 400 -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -config /dev/null -days 400 \
+			-keyout ca.key -out ca.pem -subj /CN=CA \
+			-addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign
 		quorate ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key ca.key ca.pem
 		quorate ca responders --key ca.key ca.pem
 		quorate policy responders --out responders.pem`)
@@ -185,8 +189,9 @@ func (s *oddSite) startGateways() {
 			"tls": {"certificate": "etc/quorate/tls/own.crt", "key": "etc/quorate/tls/own.key"},
 			"tls_proxies": [{"listen": "127.0.0.1:8883", "backend": "127.0.0.1:8080"}]`,
 	} {
-		s.write(name+".json", strings.NewReplacer(s.replacements...).Replace(`{"state": "`+name+`", "policy": "q/policy",
-			"nodes": ["https://node-a.example", "https://node-b.example"], "rules": [{"vendors": ["acme-cells"]}], `+parts+`}`))
+		config := `{"state": "` + name + `", "policy": "q/policy", "rules": [{"vendors": ["acme-cells"]}],
+			"nodes": ["https://node-a.example", "https://node-b.example"], ` + parts + `}`
+		s.write(name+".json", strings.NewReplacer(s.replacements...).Replace(config))
 		s.quorate("gateway", "--config", name+".json")
 	}
 }
@@ -222,7 +227,8 @@ func (s *oddSite) enrolByEST(d *oddDevice) error {
 
 func (s *oddSite) enrolByACME(d *oddDevice) error {
 	ctx := s.t.Context()
-	c := &acme.Client{Key: d.key, DirectoryURL: s.service + "/acme/directory", HTTPClient: httpClient(&tls.Certificate{})}
+	c := &acme.Client{Key: d.key, DirectoryURL: s.service + "/acme/directory",
+		HTTPClient: httpClient(&tls.Certificate{})}
 	defer c.HTTPClient.CloseIdleConnections()
 	if _, err := c.Register(ctx, &acme.Account{}, acme.AcceptTOS); err != nil {
 		return err
@@ -249,7 +255,8 @@ for name in sys.argv[1:]:
 		import { verify } from "`+sources+`/javascript/index.mjs";
 		for (const name of process.argv.slice(2)) {
 			console.log(name);
-			verify(read(name), { policy: read("q/policy"), receipt: read(name + ".tlog-proof"), status: read("status.snapshot") });
+			verify(read(name), { policy: read("q/policy"), receipt: read(name + ".tlog-proof"),
+				status: read("status.snapshot") });
 		}`)
 	s.run(`quorate snapshot verify status.snapshot certs/*.pem`)
 	s.run(`PYTHONPATH=` + sources + `/python /usr/bin/python3 -B all.py certs/*.pem`)

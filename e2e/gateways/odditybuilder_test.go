@@ -48,7 +48,7 @@ func extension(oid, critical, value string) string {
 	return element(sequence, oid, critical, element(octetString, value))
 }
 
-// A draft is a device's certificate before it is signed. Its strings are whole elements, unless a comment says otherwise.
+// A draft is a device's certificate before it is signed. Its strings are whole elements, except the first two.
 type draft struct {
 	serial, dnsName string // as text
 	kind            profile.KeyKind
@@ -61,14 +61,16 @@ type draft struct {
 
 // newDraft returns an ordinary certificate for the device with the given number.
 func newDraft(n int) *draft {
-	d := &draft{serial: fmt.Sprint("ACME-", n), dnsName: fmt.Sprintf("acme-%d.acme-cells.example", n), kind: profile.P256,
+	d := &draft{serial: fmt.Sprint("ACME-", n), dnsName: fmt.Sprintf("acme-%d.acme-cells.example", n),
+		kind:      profile.P256,
 		version:   element(0xa0, element(integer, "\x02")),
 		number:    element(integer, string([]byte{1, byte(n)})),
 		algorithm: element(sequence, oidSHA256WithECDSA),
 		notAfter:  element(utcTime, time.Now().UTC().AddDate(1, 0, 0).Format("060102150405Z")),
 		usage:     extension(oidKeyUsage, element(boolean, "\xff"), element(bitString, "\x07\x80")),
 	}
-	d.subject = []string{attribute(oidOrganisation, utf8String, "Acme"), attribute(oidSerialNumber, printable, d.serial)}
+	d.subject = []string{attribute(oidOrganisation, utf8String, "Acme"),
+		attribute(oidSerialNumber, printable, d.serial)}
 	d.setNames(element(0x82, d.dnsName))
 	return d
 }

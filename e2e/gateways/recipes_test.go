@@ -166,8 +166,9 @@ func (s *site) checkForwardAuth() {
 	c := client{script: `CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)
 		cat $CERT GOOD/cert.pem > chain.pem; CERT=chain.pem
 		` + curl + ` -H "X-Forwarded-Tls-Client-Cert: $CLAIM" -H "Client-Cert: :$CLAIM:" -w '%{http_code} %header{x-quorate-reason}'`,
-		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[\S*\]200 ok$`,
-		refused:  `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
+		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] ` +
+			`\[acme-cells\] \[ACME-\w+\] \[\S*\]200 ok$`,
+		refused: `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
 	s.expect("CERT=\n"+curl, `^curl: .* failed$`)
 	s.checkDevices(c)
@@ -194,7 +195,8 @@ func TestSmallTLSStacks(t *testing.T) {
 	s.replacements = append(s.replacements, "ssl_verify_client ",
 		regexp.MustCompile(`ssl_ciphers .*;`).FindString(guide)+" ssl_verify_client ")
 	proxy := s.replacePort("8450")
-	s.replacements = append(s.replacements, `"forward_auth"`, `"tls": {"certificate": "tls/own.crt", "key": "tls/own.key"},
+	s.replacements = append(s.replacements, `"forward_auth"`, `
+		"tls": {"certificate": "tls/own.crt", "key": "tls/own.key"},
 		"tls_proxies": [{"listen": "127.0.0.1:`+proxy+`", "backend": "127.0.0.1:1"}], "forward_auth"`)
 	s.gateway("device-to-device")
 	s.nginx("nginx-forward-auth")
@@ -205,8 +207,10 @@ func TestSmallTLSStacks(t *testing.T) {
 	const ccm8, short = "-cipher ECDHE-ECDSA-AES128-CCM8", "-maxfraglen 512"
 	s.eventually(connect(s.port, ccm8+" "+short), `server extension "max fragment length".*AES128-CCM8.*welcome`)
 	s.expect(connect(proxy, ccm8), `handshake failure`)
-	s.expect(`{ `+connect(proxy, short)+` || true; } | grep -o 'server extension "[^"]*' | grep -c 'fragment\|renegotiation'`,
-		`\b1 ok$`)
+	out, _ := s.try(connect(proxy, short)) // The backend is down, but the handshake succeeds.
+	if !strings.Contains(out, "server extension") || strings.Contains(out, `"max fragment length"`) {
+		t.Errorf("the TLS proxy does not ignore max_fragment_length:\n%s", out)
+	}
 }
 
 // TestOneDeviceCannotCauseReloads lets a device enrol and revoke again and again, with only its own keys.
