@@ -39,9 +39,10 @@ type draft struct {
 	opening   []byte // nil unless the block is the first of its log
 }
 
-// propose assembles a block, or returns errNotNow if the caller must wait. The loop only decides whether this member may
-// propose. The calling goroutine checks the transactions.
-func (n *Node) propose(ctx context.Context, log uint64, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+// propose assembles a block, or returns errNotNow if the caller must wait. The loop only decides whether this member
+// may propose. The calling goroutine checks the transactions.
+func (n *Node) propose(ctx context.Context, log uint64, prev order.Ref, view uint64,
+	txs [][]byte) ([]byte, order.Ref, error) {
 	d := draft{log: log, view: view}
 	err := n.run(ctx, func() (err error) {
 		if err := n.mayPropose(log, prev, view); err != nil {

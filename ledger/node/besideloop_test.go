@@ -68,9 +68,11 @@ func (f watchedFacts) Operation(digest ledger.Hash, body []byte) *state.Examined
 }
 
 // startWatched opens a single member with watchedFacts, whose costly operation is body.
-func startWatched(t *testing.T, c *ledgertest.Consortium, body []byte, more func(*node.Config)) (*node.Node, *ledgertest.Clock, *costlyOperation) {
+func startWatched(t *testing.T, c *ledgertest.Consortium, body []byte,
+	more func(*node.Config)) (*node.Node, *ledgertest.Clock, *costlyOperation) {
 	t.Helper()
-	costly := &costlyOperation{t: t, digest: ledger.Sum(body), reached: make(chan struct{}, 1), release: make(chan struct{})}
+	costly := &costlyOperation{t: t, digest: ledger.Sum(body),
+		reached: make(chan struct{}, 1), release: make(chan struct{})}
 	mem, clock := vfs.NewMem(), &ledgertest.Clock{}
 	mustInit(t, c, mem)
 	cfg := nodetest.Config(c, mem, clock)

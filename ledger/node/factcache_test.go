@@ -14,7 +14,8 @@ func TestStrangersCertificatesAreNotVerified(t *testing.T) {
 	c := ledgertest.Bootstrap(7, 1)
 	n, _ := startSingle(t, c)
 	body := ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))
-	_, tried := n.DryRun(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Purpose: ledger.ForDryRun}, [][]byte{body}, "nobody"))
+	dry := ledgertest.TxOptions{Purpose: ledger.ForDryRun}
+	_, tried := n.DryRun(t.Context(), c.Tx(ledgertest.Start, dry, [][]byte{body}, "nobody"))
 	_, submitted := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{body}, "nobody"))
 	for _, err := range []error{tried, submitted} {
 		if code, _ := reason.CodeOf(err); code != reason.NotAuthenticated || n.Checked(ledger.Sum(body)) {

@@ -15,7 +15,7 @@ import (
 
 // A leader can stay alive and order nothing. Each member therefore keeps one transaction that it has accepted since the
 // last block. If no block follows, it reports that transaction to all members. Each of them checks it, offers it to the
-// leader itself, and stops following a leader that still orders nothing. Raft elects another once a majority has done so.
+// leader itself, and stops following a leader that still orders nothing. Raft elects another once a majority does.
 //
 // A member relies only on its own check and its own clock. An honest leader orders every reported transaction that is
 // valid, whatever its rate limits say, so neither a client nor another member can make it look idle.
@@ -38,8 +38,8 @@ type overdue struct {
 	waited time.Duration // for how long the leader could have ordered it
 }
 
-// idleWatch measures for how long the leader has ordered nothing although a transaction waits. It is safe for concurrent
-// use.
+// idleWatch measures for how long the leader has ordered nothing although a transaction waits. It is safe for
+// concurrent use.
 type idleWatch struct {
 	round time.Duration
 
@@ -129,7 +129,7 @@ func (n *Node) pressLeader(leader string, x overdue) {
 	}
 	if engine := n.raft(); n.idle.drop(x) && engine != nil && n.leaderView().leader == leader && engine.Depose() != "" {
 		n.deposals.Add(1)
-		n.cfg.Log.Warn("the leader orders nothing although a valid transaction waits; this member will ignore it for a while",
+		n.cfg.Log.Warn("the leader orders nothing although a transaction waits; this member will ignore it for a while",
 			"leader", leader, "id", x.tx.ID, "from", x.from)
 	}
 }

@@ -37,9 +37,10 @@ func TestHonestLeaderCannotBeFramed(t *testing.T) {
 	followers := c.except(leader)
 
 	// A member reports transactions that the ledger refuses.
+	bodies := [][]byte{ledgertest.Publish(published.DERs[0])}
 	for want, raw := range map[reason.Code][]byte{
 		reason.Replayed:         published.Raw,
-		reason.NotAuthenticated: c.C.Tx(c.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(published.DERs[0])}, "nobody"),
+		reason.NotAuthenticated: c.C.Tx(c.Now(), ledgertest.TxOptions{}, bodies, "nobody"),
 	} {
 		if got, _ := reason.CodeOf(c.Node(followers[0]).ReportOverdue(c.ctx, followers[1], raw)); got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -307,8 +307,8 @@ func (h *pendingRevocations) due(now time.Time) (again []*pendingRevocation, ove
 }
 
 // undecided returns the number of unexpired pending revocations. It also returns a copy of the waiting times of the one
-// that a leader could have ordered earliest, or nil, and how long that one has waited. Expired transactions do not count,
-// because no leader can order them.
+// that a leader could have ordered earliest, or nil, and how long that one has waited. Expired transactions do not
+// count, because no leader can order them.
 func (h *pendingRevocations) undecided(now time.Time) (count int, oldest *pendingRevocation, waits time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

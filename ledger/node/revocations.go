@@ -218,8 +218,8 @@ func (n *Node) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte)
 			return err
 		}
 		now := n.cfg.Now()
-		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, indexes: indexes, bulk: bulk, since: now, ready: now,
-			expires: tx.Tx.Expires, submitted: now, sent: now, led: n.led.Load().total}
+		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, indexes: indexes, bulk: bulk, since: now,
+			ready: now, expires: tx.Tx.Expires, submitted: now, sent: now, led: n.led.Load().total}
 		pending, err = n.revocations.take(x)
 		return err
 	})

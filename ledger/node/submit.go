@@ -18,13 +18,16 @@ var _ ledger.Submitter = (*Node)(nil)
 
 // Submit implements ledger.Submitter: steps 1 and 9 of the commit path.
 func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	tx, err := n.parseInTurn(ctx, submission)
+	var tx *ledger.Parsed
+	err := n.inTurn(ctx, len(submission), func() (err error) {
+		if tx, err = n.parsed.submission(submission); err != nil || !ledger.Revokes(tx) || urgent(tx) {
+			return err
+		}
+		return reason.New(reason.TooLarge, "the transaction mixes revocations with other operations and has "+
+			"%d operations (limit %d); submit the revocations separately", len(tx.Bodies), maxMixed)
+	})
 	if err != nil {
 		return ledger.Result{}, err
-	}
-	if ledger.Revokes(tx) && !urgent(tx) {
-		return ledger.Result{}, reason.New(reason.TooLarge, "the transaction mixes revocations with other operations and has %d operations (limit %d); submit the revocations separately",
-			len(tx.Bodies), maxMixed)
 	}
 	res, err := n.submitAndWait(ctx, tx, submission)
 	if _, refused := errors.AsType[*reason.Error](err); err != nil && !refused && n.revocations.visible(tx.ID) {

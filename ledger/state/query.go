@@ -33,7 +33,7 @@ func (s *State) Freeze() Frozen {
 	return Frozen{top}
 }
 
-// On returns the frozen state for use by one goroutine. The snapshot must show the store as it was at the time of Freeze.
+// On returns the frozen state for use by one goroutine. The snapshot must show the store as it was at Freeze.
 func (f Frozen) On(snapshot Store) *State {
 	s := f.top.On(snapshot)
 	s.parent = f.top
