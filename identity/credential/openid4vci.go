@@ -76,7 +76,8 @@ func (i *Issuer) metadata() object {
 			"cryptographic_binding_methods_supported": []string{"jwk"}, "credential_signing_alg_values_supported": algorithms,
 			"proof_types_supported": object{"jwt": object{"proof_signing_alg_values_supported": algorithms}},
 			"credential_metadata": object{"claims": claims,
-				"display": []object{{"name": i.cfg.Name() + " subscriber", "locale": "en"}, {"name": i.cfg.Name() + " 用户凭证", "locale": "zh"}}}}}}
+				"display": []object{{"name": i.cfg.Name() + " subscriber", "locale": "en"},
+					{"name": i.cfg.Name() + " 用户凭证", "locale": "zh"}}}}}}
 }
 
 // An endpoint answers with JSON. Its error is an *oauthError if the client is at fault.

@@ -213,6 +213,9 @@ func (s *Service) Authenticate(ctx context.Context, did string, signed login.Sig
 		return nil, err
 	}
 	key, err := p.match(signed.Key)
+	if err == nil {
+		err = p.CheckSignIn(key, s.now())
+	}
 	if err != nil {
 		return nil, err
 	}
