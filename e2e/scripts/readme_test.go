@@ -39,6 +39,13 @@ func TestPhonesGuide(t *testing.T) {
 	followPages(t, script, script)
 }
 
+// TestAccessGuide runs the commands of the guide to operators, groups and people without a number.
+func TestAccessGuide(t *testing.T) {
+	testtier.Peer(t, "jq")
+	script := quickStart(t, "../../docs/guides/operator/access.md", "# Decide who may sign in to an app")
+	followPages(t, script, script)
+}
+
 // followPages runs a page's script, and checks that the script of its translation is the same.
 func followPages(t *testing.T, script, chinese string) {
 	harness.Uses(t)

@@ -29,7 +29,7 @@ func (r *Registration) visitors(self string) []string {
 }
 
 // checkAdmission checks the fields Operators and Group. An operator that was listed before may have left the directory.
-func (p *Provider) checkAdmission(r *Registration, before []string) error {
+func (p *Provider) checkAdmission(ctx context.Context, r *Registration, before []string) error {
 	visitors := r.visitors(p.cfg.Ledger.Operator())
 	switch {
 	case len(r.Operators) > maxAppOperators:
@@ -44,7 +44,11 @@ func (p *Provider) checkAdmission(r *Registration, before []string) error {
 		if name == RangeHolders || slices.Contains(before, name) {
 			continue
 		}
-		if _, err := p.other(name); is(err, reason.UntrustedOperator) {
+		_, err := p.other(name)
+		if err != nil && p.cfg.Ledger.Refresh(ctx) == nil { // It may have published its issuer a moment ago.
+			_, err = p.other(name)
+		}
+		if is(err, reason.UntrustedOperator) {
 			return reason.New(reason.BadApp, "no operator %.64q has switched login on; see quorate org list", name)
 		} else if err != nil {
 			return err

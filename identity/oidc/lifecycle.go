@@ -20,7 +20,7 @@ import (
 // RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp. Nobody can sign
 // in to the app until its site serves Client.Publish, unless it is exempt.
 func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
-	if err := cmp.Or(r.normalise(), p.checkAdmission(&r, nil)); err != nil {
+	if err := cmp.Or(r.normalise(), p.checkAdmission(ctx, &r, nil)); err != nil {
 		return nil, err
 	}
 	id, record := login.NewID(), &clientRecord{Registration: r}
@@ -106,7 +106,7 @@ func (u *Update) apply(r *clientRecord) error {
 func (p *Provider) UpdateApp(ctx context.Context, u Update) (*Client, error) {
 	record, err := p.changeClient(ctx, u.ID, func(r *clientRecord) error {
 		name, operators := r.Name, r.Operators
-		if err := cmp.Or(u.apply(r), p.checkAdmission(&r.Registration, operators)); err != nil || r.Name == name {
+		if err := cmp.Or(u.apply(r), p.checkAdmission(ctx, &r.Registration, operators)); err != nil || r.Name == name {
 			return err
 		}
 		c, err := p.checkClient(ctx, u.ID, r, "")

@@ -82,8 +82,9 @@ func newAppUpdate() *cobra.Command {
 	var u oidc.Update
 	cmd := &cobra.Command{Use: "update CLIENT-ID [--name NAME] [--redirect URI]...", Args: cobra.ExactArgs(1),
 		Short: "Change an app",
-		Long: `Change the settings whose flags are given. A list replaces the old list, and "" empties it. The app's site
-must list a new name first. An app's kind, origin and sector cannot change: register another app with the same sector.`,
+		Long: `Change the settings whose flags are given. A list replaces the old list, and "" empties it.
+The app's site must list a new name first. An app's kind, origin and sector cannot change: register another app with
+the same sector.`,
 		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
 	changeableAppFlags(cmd, &r)
 	list := func(flag string, items []string) *[]string {
