@@ -30,6 +30,7 @@ func newBench() *cobra.Command {
 	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchScenarios(),
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
 	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(), childCommand("serve-bare", 1, bareChild))
+	cmd.AddCommand(newBenchHostile())
 	return cmd
 }
 

@@ -84,7 +84,7 @@ func (c *conn) occupy(ip netip.Addr) {
 	}
 }
 
-// identify counts the connection against its client when it is first called. It waits for a PROXY header, if one is due.
+// identify counts the connection against its client when it is first called. It waits for any PROXY header.
 func (c *conn) identify() {
 	c.identifying.Do(func() {
 		ip := addressOf(c.RemoteAddr().String())

@@ -213,7 +213,7 @@ func (p *Slots) evictionCandidate(x *slot, now time.Time) (out *slot) {
 	return out
 }
 
-// compareHoldings orders requests by the slots that their sites hold, and then their clients. The caller must hold p.mu.
+// compareHoldings orders requests by the slots that their sites and clients hold. The caller must hold p.mu.
 func (p *Slots) compareHoldings(a, b *slot) int {
 	return cmp.Or(p.sites[a.site]-p.sites[b.site], len(p.by[a.client])-len(p.by[b.client]))
 }
