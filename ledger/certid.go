@@ -14,15 +14,17 @@ import (
 // serves all three. A certificate whose serial number is short or already in use has three records under [CertIDKey].
 type CertIDRecord struct {
 	LogIndex uint64 `cbor:"1,keyasint"` // log index of the publication
-	// Digests is set only under SerialKey. For each algorithm in order, it has the first 20 bytes of the hash in CertIDKey.
+	// Digests is set only under SerialKey. For each algorithm in order, it has the first 20 bytes of the hash in
+	// CertIDKey.
 	Digests []byte `cbor:"2,keyasint,omitempty"`
 }
 
 const (
-	// certIDDigestSize must resist collisions and not only second preimages, because one party can choose both certificates.
+	// certIDDigestSize must resist collisions and not only second preimages, because one party can choose both
+	// certificates.
 	certIDDigestSize = 20
-	// minRandomSerial is the length in bytes below which a serial number is probably a counter or a constant, which many
-	// issuers share.
+	// minRandomSerial is the length in bytes below which a serial number is probably a counter or a constant, which
+	// many issuers share.
 	minRandomSerial = 8
 )
 
@@ -90,7 +92,8 @@ func NewCertIDRecords(get GetRecord, name, keyBits, serial []byte, index uint64)
 }
 
 // FindCertID returns the log index of the publication that matches an OCSP CertID, and false if there is none. alg is a
-// number from [CertIDAlgorithms]. It reads one record, or two if an earlier certificate has the same long serial number.
+// number from [CertIDAlgorithms]. It reads one record, or two if an earlier certificate has the same long serial
+// number.
 func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (index uint64, found bool, err error) {
 	var r CertIDRecord
 	if len(serial) >= minRandomSerial {

@@ -73,8 +73,8 @@ func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit 
 	}
 }
 
-// TestUncachedAnswerReadsOneRecord counts what a responder reads for a good certificate that it has not been asked about.
-// A status chunk serves 1,024 entries, and is read again only after one of them has changed.
+// TestUncachedAnswerReadsOneRecord counts what a responder reads for a good certificate that it has not been asked
+// about. A status chunk serves 1,024 entries, and is read again only after one of them has changed.
 func TestUncachedAnswerReadsOneRecord(t *testing.T) {
 	type reads = map[ledger.RecordKind]int
 	for name, start := range map[string]func(*testing.T, *ledgertest.Consortium) (*node.Node, func([]byte)){

@@ -245,8 +245,8 @@ func readMonitored(r *Request, value []byte) error {
 	return nil
 }
 
-// selectData holds a request that selects a subscriber's data by some name to the rule for a GET of that data's path. If
-// that GET needs a slice, the request must name one in the given place.
+// selectData holds a request that selects a subscriber's data by some name to the rule for a GET of that data's path.
+// If that GET needs a slice, the request must name one in the given place.
 func (r *Request) selectData(data, name, place string) {
 	switch get := operationOf(http.MethodGet, "/nudm-sdm/v2/"+r.subscriber()+"/"+data); {
 	case data == "" || get.kind == Unknown:

@@ -116,14 +116,15 @@ func operationOf(method, path string) operation {
 	return operation{}
 }
 
-// The forms of path segments (3GPP TS 29.571 clauses 5.3.2 and 5.4.2). The specification lets any text be a SUPI, but a UDM
-// has other resources at that place, such as shared-data.
+// The forms of path segments (3GPP TS 29.571 clauses 5.3.2 and 5.4.2). The specification lets any text be a SUPI, but a
+// UDM has other resources at that place, such as shared-data.
 var (
 	supiForm    = regexp.MustCompile(`^(imsi-[0-9]{5,15}|(nai|gci|gli)-[A-Za-z0-9@._!=+-]+)$`)
 	sessionForm = regexp.MustCompile(`^(0|[1-9][0-9]{0,2})$`)
 )
 
-// matches compares a path with a pattern. The segment "*" matches any, so it is only for a resource that needs a record.
+// matches compares a path with a pattern. The segment "*" matches any, so it is only for a resource that needs a
+// record.
 func matches(pattern, path string) bool {
 	for pattern != "" && path != "" {
 		var want, got string

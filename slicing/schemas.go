@@ -35,8 +35,8 @@ func (s schema) allows(place, name string) bool {
 }
 
 // passedHeaders are the headers that the gate passes on with a request, apart from those of delegated discovery. The
-// others could have an SCP or a producer act on something else than the gate has checked, as 3gpp-Sbi-Routing-Binding and
-// X-Http-Method-Override do, or ask for an answer that the gate cannot read.
+// others could have an SCP or a producer act on something else than the gate has checked, as 3gpp-Sbi-Routing-Binding
+// and X-Http-Method-Override do, or ask for an answer that the gate cannot read.
 var passedHeaders = names(`
 	Accept Authorization Cache-Control Content-Length Content-Type Date If-Match If-Modified-Since If-None-Match
 	User-Agent Via 3gpp-Sbi-Access-Scope 3gpp-Sbi-Callback 3gpp-Sbi-Client-Credentials 3gpp-Sbi-Correlation-Info
@@ -85,8 +85,8 @@ var (
 	retrieveSession = schema{body: names(`smallDataRateStatusReq pduSessionContextType`)}
 )
 
-// The NRF and the NSSF (3GPP TS 29.510 and TS 29.531). Left out are other ways to select slices, such as complex-query and
-// nsi-list, requests for complete profiles, and the parameters for functions that no operation reaches.
+// The NRF and the NSSF (3GPP TS 29.510 and TS 29.531). Left out are other ways to select slices, such as complex-query
+// and nsi-list, requests for complete profiles, and the parameters for functions that no operation reaches.
 var (
 	discover = schema{
 		query: names(`
@@ -120,7 +120,8 @@ var (
 	}
 )
 
-// Authentication (3GPP TS 29.509 clause 6.1.6.2). Left out is traceData, which has an address for the home network to call.
+// Authentication (3GPP TS 29.509 clause 6.1.6.2). Left out is traceData, which has an address for the home network to
+// call.
 var (
 	authenticate = schema{
 		body: names(`
@@ -131,8 +132,8 @@ var (
 	continueEAP = schema{body: names(`eapPayload supportedFeatures`)}
 )
 
-// Subscriber data (3GPP TS 29.503 clause 6.1). Left out are the data for other networks, such as adjacent-plmns, and the
-// data that subscribers share.
+// Subscriber data (3GPP TS 29.503 clause 6.1). Left out are the data for other networks, such as adjacent-plmns, and
+// the data that subscribers share.
 var (
 	getDataSets = schema{
 		query:    names(`dataset-names plmn-id single-nssai dnn disaster-roaming-ind supported-features`),

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestIndirectSelection checks that no wildcard, parameter or URI selects what a path would not get. A case is a request
-// line, and optionally a body or a header. The slice 2 is linked, and 9 is not.
+// TestIndirectSelection checks that no wildcard, parameter or URI selects what a path would not get. A case is a
+// request line, and optionally a body or a header. The slice 2 is linked, and 9 is not.
 func TestIndirectSelection(t *testing.T) {
 	expand := strings.NewReplacer(
 		"$SDM", "/nudm-sdm/v2/imsi-00102", "$UECM", "/nudm-uecm/v1/imsi-00102/registrations",

@@ -188,7 +188,8 @@ func (b *ocspBench) remember(ders [][]byte) error {
 	return nil
 }
 
-// maxAsked limits the certificates that "quorate-bench ocsp" asks about, so that a large log takes no longer to measure.
+// maxAsked limits the certificates that "quorate-bench ocsp" asks about, so that a large log takes no longer to
+// measure.
 const maxAsked = 50_000
 
 // rememberSome is like remember, for at most maxAsked of the preloaded certificates at even distances.
@@ -219,8 +220,8 @@ func (b *ocspBench) readResponse() error {
 	return err
 }
 
-// startBare starts a baseline: an HTTP server with the responder's settings that always returns the same response. If key
-// is not nil, it first signs that response as the responder would.
+// startBare starts a baseline: an HTTP server with the responder's settings that always returns the same response. If
+// key is not nil, it first signs that response as the responder would.
 func (b *ocspBench) startBare(key crypto.Signer) (*http.Server, error) {
 	get, post := http.Header{}, http.Header{}
 	for name, value := range b.header {
@@ -281,8 +282,8 @@ func (b *ocspBench) answer(method string, der []byte) (http.Header, []byte, erro
 	return header, body, nil
 }
 
-// method measures cached answers by one HTTP method. Each turn runs the responder, the baseline twice, and the responder
-// again, so that background load affects both equally. The first turn is a warm-up.
+// method measures cached answers by one HTTP method. Each turn runs the responder, the baseline twice, and the
+// responder again, so that background load affects both equally. The first turn is a warm-up.
 func (b *ocspBench) method(method string) (methodFigures, error) {
 	turns := make([][2]loaded, b.turns+1)
 	for turn := range turns {

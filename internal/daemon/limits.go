@@ -78,11 +78,11 @@ type usage struct {
 	turnEnds              atomic.Pointer[time.Time]
 }
 
-// takeTurn returns at once during a turn of the client. Otherwise it starts one, and moves the caller to the back of the run
-// queue, where at most clientTurns goroutines of the client wait at once.
+// takeTurn returns at once during a turn of the client. Otherwise it starts one, and moves the caller to the back of
+// the run queue, where at most clientTurns goroutines of the client wait at once.
 //
-// A turn is a length of time, so a costly request uses one up, and cheap ones share it. A yield for each request would cost
-// a good part of a cached OCSP answer.
+// A turn is a length of time, so a costly request uses one up, and cheap ones share it. A yield for each request would
+// cost a good part of a cached OCSP answer.
 func (u *usage) takeTurn() {
 	if u.hasTurn() {
 		return
@@ -176,9 +176,9 @@ func (l *limiter) disconnect(u *usage) {
 // requests of that client are waiting already.
 //
 // Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the time.
-// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns turns in one
-// round of the scheduler. That delays nobody while a processor is idle. A turn does not wait for the handler, so a request
-// that waits for the network does not hold up the next one.
+// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns turns in
+// one round of the scheduler. That delays nobody while a processor is idle. A turn does not wait for the handler, so a
+// request that waits for the network does not hold up the next one.
 func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	if l.limits.ClientRequests == Unlimited {
 		return true
@@ -201,8 +201,9 @@ func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 }
 
 // awaitReadTurn lets the daemon's other work run before it processes bytes from a client that has many connections. This
-// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read needs a turn, because
-// the client decides which read completes a costly message. The limit on connections bounds the reads that wait.
+// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read needs a turn,
+// because the client decides which read completes a costly message. The limit on connections bounds the reads that
+// wait.
 func (l *limiter) awaitReadTurn(u *usage) {
 	if u == nil || l.limits.ClientRequests == Unlimited {
 		return
