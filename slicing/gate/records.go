@@ -25,6 +25,12 @@ const (
 	sweepPeriod = time.Hour
 )
 
+const (
+	keySize      = 2 + 20 // bytes in a key
+	memTableSize = 8 << 20
+	cacheSize    = 32 << 20 // Pebble charges its memtables to the cache, and the filters must fit beside them.
+)
+
 // A key is the letter of a table and the hash of an address, which may name a subscriber. The table 'r' maps the key of
 // a resource to its record. In the table 'c', the key of each callback is followed by the key of its resource.
 // The table 'n' does the same for the names of sessions. restarts.go has the table 's'.
@@ -41,7 +47,7 @@ func keyOf(table string, outbound bool, address string) key {
 	if outbound {
 		direction = ">"
 	}
-	return key(table + direction + string(sum[:20]))
+	return key(table + direction + string(sum[:keySize-2]))
 }
 
 type record struct {
@@ -77,7 +83,14 @@ func openRecords(dir string, log *slog.Logger) (*records, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	options := &pebble.Options{Logger: databaseLog{log}, FormatMajorVersion: pebble.FormatNewest}
+	// The Bloom filters cover only the first key of an index entry, so that a lookup skips the tables that lack it.
+	// ImmediateSuccessor does not fit this Split. Pebble needs it only for range keys and NextPrefix, which are not
+	// used.
+	byFirstKey := *pebble.DefaultComparer
+	byFirstKey.Name, byFirstKey.Split = "quorate.gate", func(k []byte) int { return min(len(k), keySize) }
+	options := &pebble.Options{Logger: databaseLog{log}, FormatMajorVersion: pebble.FormatNewest, Comparer: &byFirstKey,
+		MemTableSize: memTableSize, CacheSize: cacheSize}
+	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	db, err := pebble.Open(dir, options)
 	if err != nil {
@@ -123,11 +136,16 @@ func (s *records) each(prefix key, visit func(*record) bool) error {
 	if pending != nil && !visit(pending) {
 		return nil
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: []byte(prefix + "\xff")})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: []byte(prefix + "\xff"),
+		UseL6Filters: true})
 	if err != nil {
 		return err
 	}
-	for ok := it.First(); ok; ok = it.Next() {
+	seek := it.SeekPrefixGE
+	if prefix == "r" {
+		seek = it.SeekGE
+	}
+	for ok := seek([]byte(prefix)); ok; ok = it.Next() {
 		r := &record{key: key(it.Key())}
 		if prefix == "r" {
 			err = json.Unmarshal(it.Value(), r)

@@ -47,6 +47,9 @@ func TestRecords(t *testing.T) {
 	defer s.db.Close()
 	check(s.sweep(t.Context(), now.Add(maxIdle-time.Minute)))
 	want("after a restart", 1, 1, 1)
+	check(s.replace(resourceKey(false, "3"), nil, first))
+	check(s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+	want("behind the Bloom filters", 2, 1, 2)
 	check(s.sweep(t.Context(), now.Add(maxIdle+time.Minute)))
 	want("after the idle time", 0, 1, 0)
 }
