@@ -59,9 +59,10 @@ func startMember(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit f
 // startReplica is like startMember, for a replica.
 func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit func(tx []byte)) {
 	copies := make(chan *node.Copy, 1)
+	follow := func(_ context.Context, to *node.Copy) { copies <- to }
 	n := openNode(t, node.Config{FS: vfs.NewMem(), Dir: "node", Genesis: c.Genesis, Now: (&ledgertest.Clock{}).Now,
 		Log:     slog.New(slog.DiscardHandler),
-		Replica: &node.ReplicaConfig{Trust: c.Policy(), Follow: func(_ context.Context, to *node.Copy) { copies <- to }}})
+		Replica: &node.ReplicaConfig{Trust: c.Policy(), Follow: follow}})
 	log, to, at := ledgertest.NewChronicle(c), <-copies, ledgertest.Start
 	return n, func(tx []byte) {
 		at = at.Add(time.Second)
@@ -91,7 +92,8 @@ func TestUncachedAnswerReadsOneRecord(t *testing.T) {
 					ders = append(ders, c.Device(fmt.Sprint("ACME-", len(ders)), dns, 0))
 					bodies = append(bodies, ledgertest.Publish(ders[len(ders)-1]))
 				}
-				commit(c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(len(ders))}, bodies, "acme-cells/line"))
+				options := ledgertest.TxOptions{Nonce: uint64(len(ders))}
+				commit(c.Tx(ledgertest.Start, options, bodies, "acme-cells/line"))
 			}
 			counter := &readCounter{n, reads{}}
 			r := responder(t, NewLedgerSource(counter), func(c *Config) { c.Now = (&ledgertest.Clock{}).Now })
@@ -121,7 +123,8 @@ func TestUncachedAnswerReadsOneRecord(t *testing.T) {
 
 			revocation := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
 				Target: ledger.Sum(parseX509(t, ders[4]).RawSubjectPublicKeyInfo), Reason: ledger.KeyCompromise})
-			commit(c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{revocation}, "acme-cells/admin-1", "acme-cells/admin-2"))
+			commit(c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{revocation},
+				"acme-cells/admin-1", "acme-cells/admin-2"))
 			ask(4, crypto.SHA1, second.Revoked, nil)
 			ask(5, crypto.SHA1, second.Good, reads{ledger.RecordCertID: 1})
 		})

@@ -338,7 +338,9 @@ func readGUAMI(r *Request, value []byte) error {
 func readBackupAMFs(r *Request, value []byte) error {
 	var amfs [][][]byte
 	var guamis [][]byte
-	err := appendEach(&amfs, value, func(item []byte) ([][]byte, error) { return members(item, "backupAmf", "guamiList") })
+	err := appendEach(&amfs, value, func(item []byte) ([][]byte, error) {
+		return members(item, "backupAmf", "guamiList")
+	})
 	for _, amf := range amfs {
 		err = errors.Join(err, readFromName(r, amf[0]))
 		if amf[1] != nil {

@@ -24,7 +24,8 @@ var filtered = map[string]struct{ body, want string }{
 	"notification":       {`{"event":"NF_REGISTERED","nfProfile":{"sNssais":[$2]}}`, ``},
 	"changes": {`{"changes":[{"op":"ADD","path":"/sNssais/0/sd","newValue":"a"},{"op":"ADD","path":"/subscribedSnssaiInfos","newValue":{"2":{}}},` +
 		`{"op":"REPLACE","path":"/load","origValue":1,"newValue":2}]}`, `{"changes":[{"newValue":2,"op":"REPLACE","path":"/load"}]}`},
-	"other functions": {`{"nfInstances":[{"nfType":"UDR","sNssais":[$1]},{"nfType":"SMF"}]}`, `{"nfInstances":[{"nfType":"SMF"}]}`},
+	"other functions": {`{"nfInstances":[{"nfType":"UDR","sNssais":[$1]},{"nfType":"SMF"}]}`,
+		`{"nfInstances":[{"nfType":"SMF"}]}`},
 	"linked token":    {tokenAnswer(`{"sst":1}`), tokenAnswer(`{"sst":1}`)},
 	"broader token":   {tokenAnswer(`{"sst":1},{"sst":2}`), ``},
 	"second document": {`{} {"sNssai":$2}`, ``},

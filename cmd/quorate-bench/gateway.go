@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"crypto"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -66,7 +67,11 @@ func gatewayChild(cmd *cobra.Command, args []string) (stop func() error, _ error
 	if err != nil {
 		return nil, err
 	}
-	bare, err := serve(&http.Server{Addr: args[1], Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	key, err := newP256()
+	if err != nil {
+		return nil, err
+	}
+	bare, err := serve(&http.Server{Addr: args[1], Handler: bareHandler(key)})
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +85,23 @@ func gatewayChild(cmd *cobra.Command, args []string) (stop func() error, _ error
 		fmt.Fprintln(cmd.OutOrStdout(), g.ForwardAuthAddr, bare, strings.Trim(fmt.Sprint(g.TLSProxyAddrs), "[]"))
 	}
 	return g.Stop, err
+}
+
+// signPath is the path at which bareHandler signs.
+const signPath = "/sign"
+
+// bareHandler answers with an empty body, or at signPath with a new signature.
+func bareHandler(key crypto.Signer) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != signPath {
+			return
+		}
+		signature, err := crypto.SignMessage(key, nil, []byte(r.RemoteAddr), crypto.SHA256)
+		if err != nil {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		_, _ = w.Write(signature)
+	}
 }
 
 // gatewayFigures is what "quorate-bench gateway --json" prints.

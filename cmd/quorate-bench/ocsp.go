@@ -30,7 +30,7 @@ limits that are measured in the same run:
 
   uncached  One GET request each for up to 50,000 certificates from all over the log, over loopback. Each needs a read
             from the index and a signature. The limit is a bare net/http server that signs with the same key.
-  cached    GET and POST requests for random ones of those certificates. The limit is a bare net/http server that
+  cached    GET and POST requests for random ones of 1,000 certificates. The limit is a bare net/http server that
             always returns the same headers and body.
   nonce     Requests with a nonce, which are signed each time. They go directly to the handler, on all cores. The limit
             is crypto/ecdsa signing with the same key.
@@ -43,7 +43,8 @@ they do as little as possible. One response per turn is verified.`,
 	})
 	cmd.count(&b.preload, "certs", 20_000, 1, 20_000_000, "certificates to publish")
 	cmd.count(&b.turns, "turns", 25, 1, 1000, "repetitions of each measurement")
-	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond, "duration of one cached load period; each server gets two per turn")
+	cmd.Flags().DurationVar(&b.slice, "slice", 50*time.Millisecond,
+		"duration of one cached load period; each server gets two per turn")
 	cmd.count(&b.connections, "connections", 16, 1, 1000, "concurrent connections")
 	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the uncached turns to this file")
 	cmd.checks = append(cmd.checks, func() error { return checkRange("slice", b.slice, 10*time.Millisecond, time.Minute) })
@@ -97,7 +98,8 @@ func summarise(turns [][2]loaded) (f methodFigures) {
 		}
 		f.Ratios = append(f.Ratios, sides[0].perSecond()/sides[1].perSecond())
 	}
-	f.AnswersPerSecond, f.PlainHTTPPerSecond, f.Ratio = median(rates[0]), median(rates[1]), median(slices.Clone(f.Ratios))
+	f.AnswersPerSecond, f.PlainHTTPPerSecond = median(rates[0]), median(rates[1])
+	f.Ratio = median(slices.Clone(f.Ratios))
 	f.AnswerCPUMicroseconds, f.PlainHTTPCPUMicroseconds = median(costs[0]), median(costs[1])
 	return f
 }
@@ -106,7 +108,8 @@ func (f *methodFigures) table(w table, name, baseline string) {
 	w.row(name+": answers", "%.0f/s", f.AnswersPerSecond)
 	w.row(name+": "+baseline, "%.0f/s", f.PlainHTTPPerSecond)
 	w.row(name+": ratio", "%.2f (turns %.2f)", f.Ratio, f.Ratios)
-	w.row(name+": CPU time, including the client", "%.1f us, bare %.1f us", f.AnswerCPUMicroseconds, f.PlainHTTPCPUMicroseconds)
+	w.row(name+": CPU time, including the client", "%.1f us, bare %.1f us",
+		f.AnswerCPUMicroseconds, f.PlainHTTPCPUMicroseconds)
 }
 
 func (r *ocspFigures) table(w table) {
@@ -155,7 +158,7 @@ func (b *ocspBench) run() (_ figures, err error) {
 		return nil, err
 	}
 	defer plain.Close()
-	r.AnswerBytes = len(b.body)
+	r.AnswerBytes, b.requests = len(b.body), b.requests[:min(len(b.requests), maxCached)]
 	for _, m := range []struct {
 		method string
 		out    *methodFigures
@@ -188,9 +191,12 @@ func (b *ocspBench) remember(ders [][]byte) error {
 	return nil
 }
 
-// maxAsked limits the certificates that "quorate-bench ocsp" asks about, so that a large log takes no longer to
-// measure.
-const maxAsked = 50_000
+const (
+	// maxAsked limits the certificates that the benchmark asks about, so that a large log takes no longer to measure.
+	maxAsked = 50_000
+	// maxCached is the number of certificates whose cached answers it measures.
+	maxCached = 1000
+)
 
 // rememberSome is like remember, for at most maxAsked of the preloaded certificates at even distances.
 func (b *ocspBench) rememberSome(ders [][]byte) error {
@@ -235,8 +241,8 @@ func (b *ocspBench) startBare(key crypto.Signer) (*http.Server, error) {
 	}
 	post["Cache-Control"] = []string{"no-store"}
 	// The limits are those of a node.
-	bare := &http.Server{ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second, WriteTimeout: 2 * time.Minute,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+	bare := &http.Server{ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second,
+		WriteTimeout: 2 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			if key != nil {
 				if _, err := crypto.SignMessage(key, nil, b.body, crypto.SHA256); err != nil {

@@ -115,9 +115,11 @@ func (p *process) stop() {
 // peakMiB returns the largest resident memory that the process has had, or 0 if the system has no /proc.
 func (p *process) peakMiB() float64 { return memoryMiB(p.cmd.Process.Pid, "VmHWM") }
 
-// cpuTime returns the user and system time of the process, or 0 if the system has no /proc.
-func (p *process) cpuTime() time.Duration {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
+func (p *process) cpuTime() time.Duration { return cpuTimeOf(p.cmd.Process.Pid) }
+
+// cpuTimeOf returns the user and system time of a process, or 0 if the system has no /proc.
+func cpuTimeOf(pid int) time.Duration {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(data[bytes.LastIndexByte(data, ')')+1:])) // The program's name may contain spaces.
 	if err != nil || len(fields) < 13 {
 		return 0

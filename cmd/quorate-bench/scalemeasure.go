@@ -108,13 +108,19 @@ func (b *scaleBench) measureEach(name string, n int, do func(i int) error) error
 	return nil
 }
 
-// measureBaseline measures what this machine can do without Quorate: verifying certificates, and answering HTTP requests.
+// measureBaseline measures what this machine can do without Quorate: verifying certificates, and answering HTTP
+// requests with and without a signature.
 func (b *scaleBench) measureBaseline() error {
 	ders := b.sample(firstStep)
 	rate, cpu, err := verifiedPerSecond(ders)
 	b.step.Figures["baseline.verify.per_second"], b.step.Figures["baseline.verify.cpu_us"] = rate, cpu.Seconds()*1e6
-	requests := [][]byte{authRequest(ders[0])}
-	return cmp.Or(err, b.measureLoad("baseline.http", b.gateway, func(until time.Time) (int, error) { return requestUntil(b.bare, requests, until) }))
+	for name, request := range map[string][]byte{"baseline.http": authRequest(ders[0]),
+		"baseline.sign": []byte("GET " + signPath + " HTTP/1.1\r\nHost: bare\r\n\r\n")} {
+		err = cmp.Or(err, b.measureLoad(name, b.gateway, func(until time.Time) (int, error) {
+			return requestUntil(b.bare, [][]byte{request}, until)
+		}))
+	}
+	return err
 }
 
 func (b *scaleBench) measureOCSP(p *party, load *ocspBench) error {

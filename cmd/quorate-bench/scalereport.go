@@ -33,7 +33,8 @@ func (r *scaleFigures) compare() {
 			now[name] = a / b
 		}
 	}
-	for name, baseline := range map[string]string{"member.publish": "verify", "member.ocsp": "http", "replica.ocsp": "http",
+	for name, baseline := range map[string]string{"member.publish": "verify",
+		"member.ocsp": "sign", "replica.ocsp": "sign",
 		"gateway.auth": "http", "light.auth": "http", "replica.catch_up": "verify", "gateway.catch_up": "verify", "service.enrol": "verify"} {
 		ratio(name+".of_baseline_by_cpu", now["baseline."+baseline+".cpu_us"], now[name+".cpu_us"])
 		if len(r.Steps) > 1 {

@@ -59,8 +59,9 @@ func (b *ocspBench) signing() (signingFigures, error) {
 		b.logTurn("nonce", turn+1, turns[turn])
 	}
 	f := summarise(turns)
-	return signingFigures{SignedPerSecond: f.AnswersPerSecond, SignaturesPerSecond: f.PlainHTTPPerSecond, SigningRatio: f.Ratio,
-		SignedCPUMicroseconds: f.AnswerCPUMicroseconds, SignatureCPUMicroseconds: f.PlainHTTPCPUMicroseconds}, nil
+	return signingFigures{SignedPerSecond: f.AnswersPerSecond, SignaturesPerSecond: f.PlainHTTPPerSecond,
+		SigningRatio: f.Ratio, SignedCPUMicroseconds: f.AnswerCPUMicroseconds,
+		SignatureCPUMicroseconds: f.PlainHTTPCPUMicroseconds}, nil
 }
 
 // signed measures one response with a nonce and one bare signature for each request.

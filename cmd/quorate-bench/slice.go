@@ -60,6 +60,11 @@ type sliceFigures struct {
 	Ratio         float64 `json:"ratio"`    // median over turns of gate / bare
 	GateMiB       float64 `json:"gate_mib"` // peak resident memory; 0 where the system does not report it
 
+	// These are the CPU time per request of each proxy together with the client and the upstream server. Compare them
+	// instead of the rates on a busy machine.
+	GateCPUMicroseconds float64 `json:"gate_cpu_us"`
+	BareCPUMicroseconds float64 `json:"bare_cpu_us"`
+
 	SetUpSeconds    float64 `json:"set_up_seconds"` // for all links
 	TearDownSeconds float64 `json:"tear_down_seconds"`
 }
@@ -69,6 +74,7 @@ func (r *sliceFigures) table(w table) {
 	w.row("link accepted to first request", "%.0f ms (p99 %.0f)", r.AcceptP50MS, r.AcceptP99MS)
 	w.row("link ended to 403", "%.0f ms (p99 %.0f)", r.EndP50MS, r.EndP99MS)
 	fmt.Fprintf(w, "gate\t%.0f requests/s\nbare proxy\t%.0f requests/s\nratio\t%.2f\n", r.GatePerSecond, r.BarePerSecond, r.Ratio)
+	w.row("CPU time, including both ends", "%.0f us, bare %.0f us", r.GateCPUMicroseconds, r.BareCPUMicroseconds)
 	w.row("gate's peak memory", "%.0f MiB", r.GateMiB)
 	w.row("setting up and ending all links", "%.1f s and %.1f s", r.SetUpSeconds, r.TearDownSeconds)
 }
@@ -175,23 +181,28 @@ func (b *sliceBench) latencies(r *sliceFigures) error {
 // rates loads the two proxies in turns. The first turn is not counted.
 func (b *sliceBench) rates(r *sliceFigures) error {
 	b.logf("loading the gate and the bare proxy")
-	urls := []string{b.gate.url, b.bare.url}
+	proxies := []*proxyProcess{b.gate, b.bare}
+	var total [2]loaded
 	turns, err := compare(b.turns, func(side int) (float64, error) {
 		var sent atomic.Int64
-		begin := time.Now()
+		url, pid := proxies[side].url, proxies[side].cmd.Process.Pid
+		begin, cpu := time.Now(), processorTime()+cpuTimeOf(pid)
 		err := inParallel(sliceWorkers, sliceWorkers, func(int) error {
 			for time.Since(begin) < time.Second {
-				status, cause, err := b.sessions[int(sent.Add(1))%b.links].Post(b.ctx, b.transport, urls[side])
+				status, cause, err := b.sessions[int(sent.Add(1))%b.links].Post(b.ctx, b.transport, url)
 				if status != http.StatusCreated {
 					return errors.Join(fmt.Errorf("a request failed with status %d %s", status, cause), err)
 				}
 			}
 			return nil
 		})
-		return float64(sent.Load()) / time.Since(begin).Seconds(), err
+		done := loaded{int(sent.Load()), time.Since(begin), processorTime() + cpuTimeOf(pid) - cpu}
+		total[side].add(done)
+		return done.perSecond(), err
 	})
 	if err == nil {
 		r.GatePerSecond, r.BarePerSecond, r.Ratio = turns.medians()
+		r.GateCPUMicroseconds, r.BareCPUMicroseconds = total[0].cpuMicroseconds(), total[1].cpuMicroseconds()
 	}
 	return err
 }

@@ -80,7 +80,8 @@ func (s *story) firstLink() {
 	s.t.Logf("the first request passed %s after accept", time.Since(accepted))
 	s.run(create("one", factory), `"status":403.*"cause":"SLICE_NOT_LINKED".* 403$`)
 	s.run("call one /nudr-dr/v2/subscription-data", "OPERATION_UNKNOWN")
-	s.run(`call one /oauth2/token -d scope=nsmf-pdusession --data-urlencode 'requesterPlmn={"mcc":"001","mnc":"01"}' --data-urlencode 'targetSnssaiList=[{"sst":9}]'`, "SLICE_NOT_LINKED")
+	s.run(`call one /oauth2/token -d scope=nsmf-pdusession --data-urlencode 'requesterPlmn={"mcc":"001","mnc":"01"}' `+
+		`--data-urlencode 'targetSnssaiList=[{"sst":9}]'`, "SLICE_NOT_LINKED")
 	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --method POST --path "+auth+" one.pem",
 		`001-01 +001-02 +active +1-000001`, "allow: link "+s.link[:12])
 	s.run("curl -sS "+s.home.await(s.t, `monitor=(\S+)`)+"/metrics", `reason="slice-not-linked",subject="request"} 2`)

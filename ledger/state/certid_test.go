@@ -68,7 +68,8 @@ func TestLookupByCertID(t *testing.T) {
 			if cert.SerialNumber.Cmp(big.NewInt(longSerial)) == 0 && cert.Subject.SerialNumber != "ACME-7" {
 				wantReads = 2 // It has copied a long serial number.
 			}
-			if index, found, reads := find(cert.RawIssuer, spki.Key.Bytes); !found || index != indexes[i] || reads != wantReads {
+			index, found, reads := find(cert.RawIssuer, spki.Key.Bytes)
+			if !found || index != indexes[i] || reads != wantReads {
 				t.Errorf("certificate %d by %s: index %d, found %t, %d reads", i, h, index, found, reads)
 			}
 			if index, found, _ := find(cert.RawSubject[1:], spki.Key.Bytes); found {
