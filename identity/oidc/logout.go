@@ -137,14 +137,22 @@ func (p *Provider) announceLogout(b *session, detail string) {
 	who := "person:" + b.DID
 	b.outcome = &audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
 	b.effect = func(tx *store.Tx) {
-		now := p.cfg.Now().UnixMilli()
-		all, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, now, b.DID)
-		tx.Fail(err)
+		all := p.sessions.within(tx, b.DID)
 		p.queueNotices(tx, b.DID, logoutNotices(b, all))
 		for _, s := range all {
 			if s.Browser == b.id && s.Flow == flowAccount {
 				credential.EndOffer(tx, b.DID, s.Local.KeyID)
 			}
+		}
+	}
+}
+
+// announceSuspension queues the notices for all of a person's browsers, whose sessions the transaction deletes.
+func (p *Provider) announceSuspension(tx *store.Tx, did string) {
+	all := p.sessions.within(tx, did)
+	for _, b := range all {
+		if b.Flow == flowBrowser {
+			p.queueNotices(tx, did, logoutNotices(b, all))
 		}
 	}
 }

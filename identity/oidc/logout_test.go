@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -202,6 +203,19 @@ func TestLostAndRemovedKeysNotifyApps(t *testing.T) {
 		notify(o)
 		shop.heard(tokens)
 	}
+}
+
+func TestSuspensionNotifiesApps(t *testing.T) {
+	t.Parallel()
+	one := newWorld(t).operator("op-one")
+	two := one.operatorOn("op-two", storetest.Postgres(t))
+	shop, local, bob := one.listener(), two.listener(), two.enrol(bobNumber, "Bob")
+	visiting := visitor{shop.app, newTab(), t, bob, bobNumber, "op-two"}.login()
+	atHome := visitor{local.app, newTab(), t, bob, bobNumber, ""}.login()
+	expect(t, two.cfg.Persons.Suspend(t.Context(), bob.did), reason.Accepted)
+	notify(two, one)
+	shop.heard(visiting)
+	local.heard(atHome)
 }
 
 func TestWeakerKeyEndsOnlyTheAppsOfAStrongerOne(t *testing.T) {

@@ -315,6 +315,13 @@ func (t *sessions) of(ctx context.Context, did string) ([]*session, error) {
 	return list, err
 }
 
+// within returns the approved sessions of a person as a transaction sees them. A failure fails the transaction.
+func (t *sessions) within(tx *store.Tx, did string) []*session {
+	list, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
+	tx.Fail(err)
+	return list
+}
+
 // newSession allocates a session, and returns the destinations of the columns of selectSessions.
 func newSession(into **session) []any {
 	s := new(session)

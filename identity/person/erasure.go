@@ -92,7 +92,7 @@ func (s *Service) scheduleErasure(ctx context.Context, tx *store.Tx, did, action
 	if action != "" {
 		s.cfg.Trail.Record(tx, audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.OK})
 	}
-	return suspend(ctx, tx, did, false)
+	return s.signOutAndSuspend(ctx, tx, did)
 }
 
 // CancelErasure cancels a scheduled erasure, and resumes the person unless they were suspended before it. If only the

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/callout"
@@ -64,6 +65,8 @@ type Service struct {
 	cfg      Config
 	reads    *store.Statements // for the queries of every login
 	flushing sync.Mutex        // held while withdrawals are sent
+
+	signOut atomic.Pointer[func(*store.Tx, string)] // see OnSuspension
 }
 
 // New returns a service. The caller should also start Run.

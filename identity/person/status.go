@@ -14,7 +14,18 @@ import (
 // Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the
 // error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
 func (s *Service) Suspend(ctx context.Context, did string) error {
-	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return suspend(ctx, tx, did, false) })
+	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.signOutAndSuspend(ctx, tx, did) })
+}
+
+// OnSuspension sets the function that tells a person's apps of a suspension. It runs in the suspension's transaction,
+// before the person's logins are deleted.
+func (s *Service) OnSuspension(signOut func(tx *store.Tx, did string)) { s.signOut.Store(&signOut) }
+
+func (s *Service) signOutAndSuspend(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
+	if signOut := s.signOut.Load(); signOut != nil {
+		(*signOut)(tx, did)
+	}
+	return suspend(ctx, tx, did, false)
 }
 
 // suspend marks a person as suspended and returns the withdrawals for the ledger.
