@@ -29,7 +29,7 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated")
 	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
 	cmd.Flags().StringVar(&r.BackchannelLogoutURI, "backchannel-logout", "",
-		"the URI at which the app learns that a person has signed out")
+		"the URI at which the app gets notice of a logout")
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
 	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in although the app's site serves no list of apps")
