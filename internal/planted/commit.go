@@ -34,7 +34,7 @@ var commitBugs = []bug{
 	{"renew-without-quorum", "a member renews its cosignature only while a quorum is reachable", "ledger/commit/machine.go",
 		[]edit{{"	if !fresh && m.", "	if false && m."}}, "ledger/commit", "TestRenewalNeedsQuorum"},
 	{"fresh-by-too-few", "a member that is behind and a dishonest one cannot make an old tree look new", "ledger/tlog/quorum.go",
-		[]edit{{"v.Times[p.Quorum-1]", "v.Times[p.F()]"}}, "ledger/commit", "TestSimulate$"},
+		[]edit{{"v.Times[p.Quorum-1]", "v.Times[p.F()]"}}, "ledger/commit", "TestSimulateMemberIsLeftBehind"},
 	{"backdated-quorum", "honest members form the quorum before a backdated cosignature does", "ledger/commit/machine.go",
 		[]edit{{" && m.holdBack(p, now) {", " && false {"}}, "ledger/commit", "TestBackdatedCosignatureIsHeldBack"},
 	{"certificate-one-short", "a certificate needs a quorum's votes", "ledger/commit/voting.go",

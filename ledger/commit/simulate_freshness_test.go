@@ -3,7 +3,9 @@ package commit_test
 import (
 	"maps"
 	"math"
+	"math/rand/v2"
 	"slices"
+	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
@@ -81,6 +83,38 @@ func (o *oracle) checkOldTreesStayOld() {
 		v, err := policy.Verify(tlog.FormatNote(cp, note))
 		if limit := uint64(int64(superseded)+o.worst[cp.Size]) / 1000; err == nil && v.Time > limit {
 			o.fail("height %d can be shown with the time %d, but the next one was final at %d", height, v.Time, limit)
+		}
+	}
+}
+
+// TestSimulateMemberIsLeftBehind makes a block final without f honest members, which renew the old tree two days later.
+// Another f members then turn dishonest. Random schedules seldom get that far.
+func TestSimulateMemberIsLeftBehind(t *testing.T) {
+	for _, n := range []int{4, 7} {
+		h, err := steady[n]()
+		if err != nil {
+			t.Fatal(err)
+		}
+		w, f := newSim(h, rand.New(rand.NewPCG(1, 1)), 0, 1, stats{}), h.now[0].F()
+		w.begin()
+		w.settle()
+		w.now = h.channel[1].Time + 31_000
+		w.tick()
+		for w.order() {
+		}
+		w.settleUntil(func(m *simMember) bool { return m.id < f })
+		w.now += twoDays
+		for i, m := range w.members[:f] {
+			for m.step(w.tickOf()); len(m.outputs) > 0; {
+				m.perform(noCrash)
+			}
+			w.members[f+i].byzantine = true
+		}
+		if got := w.stats["old trees cosigned late"]; got != f {
+			t.Errorf("%d members: %d have renewed the old tree, want %d", n, got, f)
+		}
+		if w.oracle.checkOldTreesStayOld(); w.oracle.err != nil {
+			t.Errorf("%d members: %v", n, w.oracle.err)
 		}
 	}
 }
