@@ -31,8 +31,8 @@ func (p *Program) Title() string { return p.title }
 // Compile compiles a rule. The error is a *reason.Error with code 351, 352, 353 or 355, and includes the line number
 // where one applies.
 func Compile(text string) (*Program, error) {
-	if err := checkText(text); err != nil {
-		return nil, err
+	if len(text) == 0 || len(text) > MaxText {
+		return nil, reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text), MaxText)
 	}
 	c := newChecker()
 	rule, err := contract.LoadRule(text, c.file)
@@ -42,29 +42,8 @@ func Compile(text string) (*Program, error) {
 	return &Program{rule: rule, title: c.title}, nil
 }
 
-// checkText requires UTF-8 of limited size without control or formatting characters. Such characters could make a rule
-// look different from what it does. The characters are listed explicitly, because Go's Unicode tables change between
-// releases.
-func checkText(text string) error {
-	if len(text) == 0 || len(text) > MaxText {
-		return reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text), MaxText)
-	}
-	if !utf8.ValidString(text) {
-		return reason.New(reason.RuleNotCompiled, "the text is not UTF-8")
-	}
-	line := 1
-	for _, r := range text {
-		if r == '\n' {
-			line++
-			continue
-		}
-		if hidden(r) {
-			return reason.New(reason.RuleNotCompiled, "line %d: character U+%04X is not allowed; the only control character allowed is the line feed", line, r)
-		}
-	}
-	return nil
-}
-
+// hidden reports whether a character could hide or reorder the text around it in a rule's message. The characters are
+// listed explicitly, because Go's Unicode tables change between releases.
 func hidden(r rune) bool {
 	for _, span := range [...][2]rune{
 		{0, 0x1f}, {0x7f, 0x9f}, // controls

@@ -186,7 +186,8 @@ func TestRefusedTexts(t *testing.T) {
 		{"hidden by a local name", "def f():\n    range = 1\n    return range\n" + body("return [x for x in range] == 1"), "is a built-in name"},
 		{"unknown name", body("return y"), "y is not defined"},
 		{"unknown fact", body("return c.secret"), "line 2: a certificate has no field secret"},
-		{"letters that look alike", body("с = 1\nreturn True"), "a name must have at most"}, // Cyrillic
+		{"letters that look alike", body("с = 1\nreturn True"), "U+0441"}, // Cyrillic
+		{"a name with an accent", body("é = 1\nreturn True"), "a name must have at most"},
 		{"repeated key", "X = {\"a\": 1, (\"a\"): 2}\n" + top, "this key twice"},
 		{"deep comprehensions", "X = " + strings.Repeat("[", 9) + "1" + strings.Repeat(" for x in []]", 9) + "\n" + top, "nested more than 8"},
 		{"deep", body("return " + strings.Repeat("(", 70) + "1" + strings.Repeat(")", 70)), "nested more than 64"},

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/jedib0t/go-pretty/v6/text"
+	"golang.org/x/term"
+
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -97,4 +100,30 @@ func PrintSource(w io.Writer, prefix, text string) {
 		}
 		fmt.Fprintln(w, prefix+shown.String())
 	}
+}
+
+// PrintCode is like [PrintSource], for code that the reader is asked to approve. It breaks long lines itself, at the
+// terminal's width or else at 80 columns, and marks each continuation. A terminal or a pager would otherwise let
+// the end of a long comment pose as a line of code, or move code off the screen.
+func PrintCode(w io.Writer, prefix, code string) {
+	const continuation = "   ... "
+	width := 80
+	if fd, ok := terminalOf(w); ok {
+		if columns, _, err := term.GetSize(fd); err == nil && columns > 2*len(continuation) {
+			width = columns
+		}
+	}
+	var escaped, out strings.Builder
+	PrintSource(&escaped, prefix, strings.ReplaceAll(code, "\t", `\u0009`))
+	column := 0
+	for _, r := range escaped.String() {
+		if column += text.RuneWidth(r); r == '\n' {
+			column = 0
+		} else if column > width {
+			out.WriteString("\n" + continuation)
+			column = len(continuation) + text.RuneWidth(r)
+		}
+		out.WriteRune(r)
+	}
+	fmt.Fprint(w, out.String())
 }

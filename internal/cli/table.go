@@ -92,11 +92,20 @@ func paint(c text.Color, s string) string { return c.EscapeSeq() + s + text.Esca
 
 // usesColour reports whether w is a terminal and the user has not turned colour off (https://no-color.org).
 func usesColour(w io.Writer) bool {
+	_, ok := terminalOf(w)
+	return ok && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
+}
+
+// terminalOf returns the file descriptor of w, and whether w is a terminal.
+func terminalOf(w io.Writer) (fd int, ok bool) {
 	if o, ok := w.(*stickyWriter); ok {
 		w = o.w
 	}
 	f, ok := w.(*os.File)
-	return ok && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(f.Fd()))
+	if !ok {
+		return 0, false
+	}
+	return int(f.Fd()), term.IsTerminal(int(f.Fd()))
 }
 
 // JSONFlag adds --json to a command and returns the flag's value.

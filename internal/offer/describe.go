@@ -132,8 +132,8 @@ func describeDeployment(p *ledger.Propose) *Description {
 	x := summary("propose version %d of contract %s to the members", d.Version, d.Name)
 	x.add("title", "%s", p.Title)
 	x.add("parts", "%x", d.Parts)
-	parameters, _ := contract.DecodeValue(d.Parameters) // The ledger refuses parameters that do not decode.
-	x.add("parameters", "%v", parameters)
+	parameters, _ := contract.EncodedToJSON(d.Parameters) // The ledger refuses parameters that do not decode.
+	x.add("parameters", "%s", contract.LegibleJSON(parameters))
 	return x
 }
 

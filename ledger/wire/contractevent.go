@@ -122,7 +122,7 @@ func DescribeDeployment(d *ledger.Deploy) *Deployment {
 		out.Parts = append(out.Parts, hex.EncodeToString(part[:]))
 	}
 	if len(d.Parameters) > 0 {
-		out.Parameters = ValueJSON(d.Parameters)
+		out.Parameters = contract.LegibleJSON(ValueJSON(d.Parameters)) // Voters read them.
 	}
 	return out
 }

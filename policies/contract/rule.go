@@ -27,6 +27,9 @@ const maxRuleDepth = 2000
 // LoadRule compiles an admission rule and runs its top level. The function check must reject all syntax that is not
 // part of the rule language, such as assignments to elements. The error is a *reason.Error.
 func LoadRule(text string, check func(*syntax.File) error) (*Rule, error) {
+	if err := contract.CheckText(text); err != nil {
+		return nil, reason.New(reason.RuleNotCompiled, "%v", err)
+	}
 	r := new(Rule)
 	m := newMachine(contract.MaxRuleWork, contract.MaxRuleMemory)
 	err := m.run(func() {

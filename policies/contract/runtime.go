@@ -77,6 +77,9 @@ func (r *runtime) load(filename string, source []byte) (*program, error) {
 	if len(source) > contract.MaxSource {
 		return nil, fmt.Errorf("the source is larger than %d bytes", contract.MaxSource)
 	}
+	if err := contract.CheckText(string(source)); err != nil {
+		return nil, err
+	}
 	d := &declarer{functions: map[string]*starlark.Function{}, optionals: map[*object]starlark.Value{}}
 	d.declaration.Commands, d.declaration.Queries = []contract.Function{}, []contract.Function{}
 	p := &program{functions: d.functions}

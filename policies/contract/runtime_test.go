@@ -88,6 +88,9 @@ func TestLoadRejects(t *testing.T) {
 		"x = " + strings.Repeat("lambda: ", 9) + "0": "nested more than 8",
 		"t = []\nt.append(t)\nparameters(a = t)":     "too deeply nested",
 
+		"x = 1\n# a comment\ry = 2": "line 2: character U+000D",
+		"x = '\u0430dmin'":          "line 1: character U+0430",
+
 		"def f():\n def g(): return g\n return g\nx = f()":                      "contains itself",
 		"def f():\n x = 0\n for _ in range(30): x = (x, x)\n return x\nx = f()": "work limit",
 	} {

@@ -46,7 +46,7 @@ func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
 		fmt.Fprintf(w, "+ %s\n", line)
 		warnUnknownVersion(w, s.channel.ProtocolVersion, o.Parameters)
 		if o.Rule != nil {
-			fmt.Fprint(w, ruleChange(ctx, s.client, o.Rule))
+			cli.PrintCode(w, "", ruleChange(ctx, s.client, o.Rule))
 		}
 	}
 	return nil

@@ -119,9 +119,3 @@ func TestCommands(t *testing.T) {
 	net.Publish(t, "ACME-1")
 	contains(run(cli.ExitYes, "rule", "explain", "acme-cells/ACME-1"), "No rule refused this certificate.")
 }
-
-func TestSafeShowsInvisibleCharacters(t *testing.T) {
-	if got, want := safe("a\u202e\x1b\n\tb\n"), "a\\u202e\\u001b\n\tb\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}

@@ -60,7 +60,7 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]governance.Key, err
 			}
 		}
 		if o.Rule != nil {
-			fmt.Fprint(w, ruleChange(s.cmd.Context(), s.client, o.Rule))
+			cli.PrintCode(w, "", ruleChange(s.cmd.Context(), s.client, o.Rule))
 		}
 		if err := s.showSource(w, o.Deployment, governance.Pending(p.Status)); err != nil {
 			return nil, err
@@ -215,16 +215,17 @@ func (s *session) showSource(w io.Writer, d *wire.Deployment, pending bool) erro
 		return fmt.Errorf("reading the source of contract %s: %w", d.Name, err)
 	}
 	fmt.Fprintf(w, "source    %d bytes, SHA-256 %x\n", len(source), ledger.Sum(source))
-	cli.PrintSource(w, "  | ", string(source))
+	cli.PrintCode(w, "  | ", string(source))
 	if !pending {
 		return nil
 	}
-	review := contractReview{Name: d.Name}
-	if review.Difference, err = s.difference(d, source); err != nil {
+	notes, diff, err := s.difference(d, source)
+	if err != nil {
 		cli.PrintLine(w, "! cannot compare it with the current version: %s", err)
 	}
-	fmt.Fprint(w, review.Difference)
-	s.contracts = append(s.contracts, review)
+	fmt.Fprint(w, notes)
+	cli.PrintCode(w, "", diff)
+	s.contracts = append(s.contracts, contractReview{Name: d.Name, Difference: notes + diff})
 	return nil
 }
 
@@ -234,15 +235,15 @@ type contractReview struct {
 	Difference string `json:"difference,omitempty"` // from the current version
 }
 
-// difference describes how a deployment differs from the version that the node reports as current. It is empty for a
-// new contract.
-func (s *session) difference(d *wire.Deployment, source []byte) (string, error) {
+// difference describes how a deployment differs from the version that the node reports as current. The results
+// are empty for a new contract.
+func (s *session) difference(d *wire.Deployment, source []byte) (notes, diff string, err error) {
 	now, err := s.client.Contract(s.cmd.Context(), d.Name)
 	if code, _ := reason.CodeOf(err); code == reason.UnknownContract && d.Version == 1 {
-		return "", nil
+		return "", "", nil
 	}
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "replaces  version %d, SHA-256 %x\n", now.Version, ledger.Sum([]byte(now.Source)))
@@ -255,7 +256,7 @@ func (s *session) difference(d *wire.Deployment, source []byte) (string, error) 
 	if now.Paused && !d.Paused {
 		fmt.Fprintln(&out, "! ends the contract's pause")
 	}
-	return out.String() + ruleDiff(safe(now.Source), "proposed", safe(string(source))), nil
+	return out.String(), ruleDiff(now.Source, "proposed", string(source)), nil
 }
 
 func compact(raw json.RawMessage) string {

@@ -196,13 +196,13 @@ func describeRule(r *wire.Rule, name nameFunc) string {
 }
 
 // ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
-// contains the whole text.
+// contains the whole text. Print the result with cli.PrintCode.
 func ruleChange(ctx context.Context, c *client.Client, r *wire.Rule) string {
 	before := ""
 	if r.Replaces != "" {
 		history, err := c.Rules(ctx)
 		if err != nil {
-			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), safe(r.Text))
+			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
 		}
 		for _, h := range history {
 			if digest := ledger.TextHash(h.Text); hex.EncodeToString(digest[:]) == r.Replaces {
@@ -210,10 +210,10 @@ func ruleChange(ctx context.Context, c *client.Client, r *wire.Rule) string {
 			}
 		}
 		if before == "" {
-			return "! the rule that it replaces was never in effect\n" + safe(r.Text)
+			return "! the rule that it replaces was never in effect\n" + r.Text
 		}
 	}
-	return ruleDiff(safe(before), "proposed", safe(r.Text))
+	return ruleDiff(before, "proposed", r.Text)
 }
 
 // A proposed rule is tested automatically on the most recently published certificates. Refused certificates are not on
@@ -258,11 +258,4 @@ func (s *session) tryRule(r *wire.Rule) (*replay.Result, error) {
 		return nil, err
 	}
 	return replay.Try(s.cmd.Context(), s.client, replay.Config{Rule: program, Scope: ruleScope(r), Last: lastTried, PublishedOnly: true, Reach: reachTried})
-}
-
-// safe escapes the invisible characters in untrusted text, including those that reverse the direction of writing.
-func safe(text string) string {
-	var out strings.Builder
-	cli.PrintSource(&out, "", text)
-	return out.String()
 }
