@@ -3,7 +3,6 @@
 package console_test
 
 import (
-	"net/url"
 	"testing"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger"
 )
 
 func TestBrowserSignsInToAPrivateChannel(t *testing.T) {
@@ -23,8 +21,7 @@ func TestBrowserSignsInToAPrivateChannel(t *testing.T) {
 	run(c, chromedp.Navigate(node+"/console/b2b/organisations"))
 	c.await("reader-credential")
 
-	token := testkit.Must(ledger.NewReaderToken(private.Signer(t, "op-two", "service.key"), "b2b", testkit.Must(url.Parse(node)), time.Now()))
-	c.open(node + server.SignInPath + "?token=" + token)
+	c.open(testkit.Must(server.SignInLink(t.Context(), private.Client.HTTP(), node)))
 	if at := c.eval("location.href"); at != node+"/console/b2b/" {
 		t.Errorf("the browser is at %s", at)
 	}

@@ -7,8 +7,10 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -18,14 +20,17 @@ import (
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// SignInPath is where a browser exchanges a reader's token, in the query parameter "token", for a session cookie.
+// SignInPath is where a reader signs a browser in. A POST with the reader's token returns a code as plain text. A GET
+// with that code in the query parameter "code" returns a session cookie, once.
 const SignInPath = "/sign-in"
 
 const (
 	sessionLifetime = time.Hour
+	codeLifetime    = 5 * time.Minute
 	// recheckInterval is how soon a request that is still running ends, once its reader or its token is no longer valid.
 	recheckInterval = time.Second
 )
@@ -36,8 +41,9 @@ type gate struct {
 	hosts   []string // at which clients reach the node; if empty, the address of the connection
 	now     func() time.Time
 	secret  string // authenticates session cookies, so a restart ends all sessions
-	// spent has the messages of the tokens that started a session. Their links are in proxies' logs and browsers' histories.
-	spent sync.Map
+	// codes maps each unused sign-in code to its reader's token. A link ends up in proxies' logs and browsers'
+	// histories. The gate remembers only unused codes, so that a restart cannot make a link work again.
+	codes sync.Map
 }
 
 // newGate returns the gate of a private channel, and nil for any other.
@@ -57,7 +63,11 @@ func (g *gate) guard(next http.Handler) http.Handler {
 			problem.Write(w, refusal)
 			return
 		}
-		if w = (uncached{w}); r.URL.Path == SignInPath {
+		switch w = (uncached{w}); {
+		case r.URL.Path == SignInPath && r.Method == http.MethodPost:
+			g.issueCode(w, token)
+			return
+		case r.URL.Path == SignInPath:
 			g.signIn(w, r, token)
 			return
 		}
@@ -94,12 +104,14 @@ func (g *gate) watch(ctx context.Context, end func(), token ledger.ReaderToken) 
 	}
 }
 
-// authenticate verifies the token or the session cookie of a request.
+// authenticate verifies the token, the sign-in code or the session cookie of a request.
 func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error) {
 	scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if r.URL.Path == SignInPath { // A session cannot extend itself.
-		text = r.URL.Query().Get("token")
-	} else if cookie, err := r.Cookie(g.cookieName()); err == nil && !strings.EqualFold(scheme, "Bearer") {
+	signingIn := r.URL.Path == SignInPath // A cookie does not count there, so a session cannot extend itself.
+	if signingIn && r.Method != http.MethodPost {
+		return g.redeem(r)
+	}
+	if cookie, err := r.Cookie(g.cookieName()); err == nil && !signingIn && !strings.EqualFold(scheme, "Bearer") {
 		token, err := ledger.ParseReaderToken(cookie.Value)
 		if err != nil || !hmac.Equal(token.Signature, g.mac(token)) {
 			return token, reason.New(reason.ReaderCredential, "the session has ended; run quorate channel console")
@@ -122,24 +134,51 @@ func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error)
 	if refusal == nil && !profile.VerifySPKI(spki, token.Message(), token.Signature) {
 		refusal = reason.New(reason.NotAReader, "") // the same as for an unknown key, so that a stranger cannot test key ids
 	}
-	if refusal == nil && !g.unspent(token, r.URL.Path == SignInPath) {
-		refusal = reason.New(reason.ReaderCredential, "the link has been used; run quorate channel console")
-	}
 	return token, refusal
 }
 
-// unspent reports whether a verified token has started no session yet. If spend is true, the token starts one now.
-func (g *gate) unspent(token ledger.ReaderToken, spend bool) bool {
-	message := string(token.Message()) // without the signature, which others can vary
-	if !spend {
-		_, spent := g.spent.Load(message)
-		return !spent
+// issueCode answers with a new sign-in code for a verified token.
+func (g *gate) issueCode(w http.ResponseWriter, token ledger.ReaderToken) {
+	code := rand.Text()
+	token.Expires = ledger.MillisOf(g.now().Add(codeLifetime))
+	g.codes.Store(code, token)
+	time.AfterFunc(codeLifetime, func() { g.codes.Delete(code) })
+	w.Header().Set("Content-Type", "text/plain")
+	fmt.Fprint(w, code)
+}
+
+// redeem uses up the sign-in code of a request, and returns the token that it was issued for.
+func (g *gate) redeem(r *http.Request) (ledger.ReaderToken, *reason.Error) {
+	stored, _ := g.codes.LoadAndDelete(r.URL.Query().Get("code"))
+	token, ok := stored.(ledger.ReaderToken)
+	if !ok {
+		return token, reason.New(reason.ReaderCredential, "the link is used or too old; run quorate channel console")
 	}
-	_, spent := g.spent.LoadOrStore(message, nil)
-	if !spent {
-		time.AfterFunc(3*ledger.ReaderTokenLifetime, func() { g.spent.Delete(message) })
+	_, refusal := g.reader(r.Context(), token)
+	return token, refusal
+}
+
+// SignInLink asks a node for a link that signs one browser in to its console. c must send a reader's token, as
+// [client.Client.HTTP] does.
+func SignInLink(ctx context.Context, c *http.Client, node string) (string, error) {
+	link := strings.TrimSuffix(node, "/") + SignInPath
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, link, nil)
+	if err != nil {
+		return "", err
 	}
-	return !spent
+	resp, err := c.Do(r)
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", client.ErrNoNode, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return "", problem.Read(resp)
+	}
+	code, err := io.ReadAll(io.LimitReader(resp.Body, 100))
+	if err != nil {
+		return "", fmt.Errorf("reading the sign-in code: %w", err)
+	}
+	return link + "?code=" + url.QueryEscape(string(code)), nil
 }
 
 // reachedAt reports whether host is this node. The header Host does not count, because whoever replays a token sets it.

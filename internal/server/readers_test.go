@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"regexp"
@@ -40,6 +41,12 @@ func (p *privateNode) now() time.Time { return time.Now().Add(time.Duration(p.ah
 
 func (p *privateNode) token(org, key string) string {
 	return testkit.Must(ledger.NewReaderToken(p.Signer(p.t, org, key), "b2b", testkit.Must(url.Parse(p.Nodes[0])), p.now()))
+}
+
+// link returns the path of a new link that signs a browser in.
+func (p *privateNode) link(token string) string {
+	resp := p.send("POST", server.SignInPath, "Authorization", "Bearer "+token)
+	return server.SignInPath + "?code=" + string(testkit.Must(io.ReadAll(resp.Body)))
 }
 
 // send sends a request with headers, given as names and values. It follows no redirect.
@@ -134,13 +141,26 @@ func TestReaderTokens(t *testing.T) {
 	}
 
 	token := p.token("op-two", "service.key")
-	cookie := p.send("GET", server.SignInPath+"?token="+token).Cookies()[0]
+	link, unused := p.link(token), p.link(token)
+	cookie := p.send("GET", link).Cookies()[0]
 	session := cookie.Name + "=" + cookie.Value
-	p.expect("a used link", reason.ReaderCredential, server.SignInPath+"?token="+token)
-	p.expect("the token of a used link", reason.ReaderCredential, checkpoint, "Authorization", "Bearer "+token)
+	p.expect("a used link", reason.ReaderCredential, link)
+	restarted := httptest.NewRecorder()
+	p.Members[0].GateAfterRestart().ServeHTTP(restarted, httptest.NewRequest("GET", link, nil))
+	if restarted.Code != http.StatusUnauthorized {
+		t.Errorf("a used link after a restart: status %d", restarted.Code)
+	}
+	p.expect("a token as a code", reason.ReaderCredential, server.SignInPath+"?code="+token)
+	_, code, _ := strings.Cut(unused, "=")
+	p.expect("a code as a token", reason.ReaderCredential, checkpoint, "Authorization", "Bearer "+code)
 	p.expect("a token as a cookie", reason.ReaderCredential, checkpoint, "Cookie", cookie.Name+"="+token)
-	p.expect("a session that extends itself", reason.ReaderCredential, server.SignInPath+"?token="+cookie.Value, "Cookie", session)
+	for _, method := range []string{"GET", "POST"} {
+		if resp := p.send(method, server.SignInPath, "Cookie", session); resp.StatusCode != http.StatusUnauthorized {
+			t.Errorf("a session that extends itself by %s: %s", method, resp.Status)
+		}
+	}
 	p.ahead.Add(int64(30 * time.Minute))
+	p.expect("an old link", reason.ReaderCredential, unused)
 	p.expect("a session", reason.Accepted, checkpoint, "Cookie", session)
 	testkit.Must(p.Client.Head(t.Context())) // The client renews its token.
 	p.ahead.Add(int64(31 * time.Minute))
@@ -150,9 +170,7 @@ func TestReaderTokens(t *testing.T) {
 func TestRemovedReaderLosesItsStream(t *testing.T) {
 	p := startPrivate(t)
 	token := p.token("op-two", "service.key")
-	cookie := p.send("GET", server.SignInPath+"?token="+token).Cookies()[0]
-	p.ahead.Add(int64(time.Millisecond)) // The next token differs from the spent one.
-	token = p.token("op-two", "service.key")
+	cookie := p.send("GET", p.link(token)).Cookies()[0]
 	stream := p.send("GET", "/v1/b2b/events", "Authorization", "Bearer "+token, "Accept", "text/event-stream")
 	if stream.StatusCode != http.StatusOK {
 		t.Fatal(stream.Status)

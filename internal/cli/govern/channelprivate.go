@@ -110,7 +110,8 @@ func newChannelConsole() *cobra.Command {
 		Use:   "console --node URL --policy FILE --reader KEY [--json]",
 		Short: "Print a link that opens a private channel's console in a browser",
 		Long: `Print a link that signs a browser in to a node's console for an hour. Open it within five minutes, and show it to
-nobody. It works once. Until it is opened, its token also works in the header "Authorization: Bearer" on every route of that node.`,
+nobody. It works once, and not after the node restarts. --json also prints a token, which works for five minutes in the
+header "Authorization: Bearer" on every route of that node.`,
 		Example: "  quorate channel console --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cli.Require(cmd, "reader"), &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*cli.Summary, error) {
@@ -123,7 +124,10 @@ nobody. It works once. Until it is opened, its token also works in the header "A
 		if err != nil {
 			return nil, err
 		}
-		link := node.JoinPath(server.SignInPath).String() + "?token=" + token
+		link, err := server.SignInLink(cmd.Context(), c.HTTP(), r.Nodes[0])
+		if err != nil {
+			return nil, err
+		}
 		return cli.Summarise(object{"url": link, "token": token}, "%s", link), nil
 	}, cli.ShowSummary)
 }
