@@ -32,8 +32,10 @@ type history struct {
 	cas              map[string]*x509.Certificate // of op-one, by the name of the key
 }
 
-func newHistory(t *testing.T) *history {
-	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
+func newHistory(t *testing.T) *history { return newHistoryOf(t, 1) }
+
+func newHistoryOf(t *testing.T, members int) *history {
+	n := &operatorstest.Net{Net: devnettest.Start(t, members)}
 	return &history{Net: n, t: t, vendor: n.Admins(t, "acme-cells"), operator: n.Admins(t, "op-one"), cas: map[string]*x509.Certificate{},
 		line: n.Signer(t, "acme-cells", "line.key"), service: n.Signer(t, "op-one", "service.key")}
 }

@@ -59,6 +59,7 @@ func newLiar(t *testing.T, node string) *liar {
 		defer resp.Body.Close()
 		answer, _ := io.ReadAll(resp.Body)
 		w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
+		w.Header().Set(wire.HeaderAttestation, resp.Header.Get(wire.HeaderAttestation))
 		w.WriteHeader(resp.StatusCode)
 		w.Write((*l.edit.Load())(strings.TrimPrefix(r.URL.Path, "/v1/main"), answer))
 	}))

@@ -265,21 +265,23 @@ func TestLightNoticesChangesOfRememberedDevices(t *testing.T) {
 	}
 }
 
-// TestLightWorksWhileANodeIsDown looks devices up while one node drops every request.
-func TestLightWorksWhileANodeIsDown(t *testing.T) {
+// TestLightCountsMembers looks devices up while one node drops every request. Only f+1 members can show the
+// profile of an orphan, however many URLs they have.
+func TestLightCountsMembers(t *testing.T) {
 	t.Parallel()
-	h := newHistory(t)
+	h := newHistoryOf(t, 4)
 	_, plain := h.enrol("ACME-PLAIN", false)
 	_, independent := h.enrol("ACME-FREE", true)
 	d, orphan := h.enrol("ACME-ORPHAN", true)
 	h.change(d.DER, ledger.Revoke, ledger.ScopeCertificate, h.vendor...)
 	down := newLiar(t, h.Nodes[0])
 	down.lie(func(string, []byte) []byte { panic(http.ErrAbortHandler) })
-	two, three := h.startLight(smallCells, down.url, h.Nodes[0]), h.startLight(smallCells, down.url, h.Nodes[0], newLiar(t, h.Nodes[0]).url)
+	one := h.startLight(smallCells, down.url, h.Nodes[0], newLiar(t, h.Nodes[0]).url)
+	two := h.startLight(smallCells, down.url, h.Nodes[0], newLiar(t, h.Nodes[1]).url)
 	for _, op := range [][]byte{plain, independent, orphan} {
-		three.wantEventually(t, op, "200")
+		two.wantEventually(t, op, "200")
 	}
-	two.wantEventually(t, plain, "200")
-	two.wantEventually(t, independent, "200")
-	wantIn(t, two.ask(orphan), "503 peer-lookup-failed") // Only several nodes can show its profile.
+	one.wantEventually(t, plain, "200")
+	one.wantEventually(t, independent, "200")
+	wantIn(t, one.ask(orphan), "503 peer-lookup-failed")
 }

@@ -114,23 +114,26 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 }
 
 // askEach reads the trail's value from one node after another. Nothing proves that a value does not exist, so askEach
-// returns nil without an error only if no node has the value, and at least one honest node says so.
+// returns nil without an error only if no node has the value, and either all nodes or f+1 members say so.
 func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.Value, error) {
-	absent, failure := 0, errors.New("too few nodes answer")
+	var absent client.Witnesses
+	var failure error
 	for _, node := range nodes.Each() {
 		wait, cancel := context.WithTimeout(ctx, quorumWait)
-		v, err := node.Get(wait, Contract, c.key())
+		var v *client.Value
+		var err error
+		by := node.Attest(wait, func(ctx context.Context) { v, err = node.Get(ctx, Contract, c.key()) })
 		cancel()
 		switch code, _ := reason.CodeOf(err); {
 		case err == nil:
 			return v, nil
-		case code == reason.UnknownContract || errors.Is(err, ledger.ErrNotFound):
-			absent++
-		default:
+		case code != reason.UnknownContract && !errors.Is(err, ledger.ErrNotFound):
 			failure = err
+		case by.NotFound:
+			absent.Add(by.Witness)
 		}
 	}
-	if absent >= len(nodes.Sources()) {
+	if absent.Enough() {
 		return nil, nil
 	}
 	return nil, failure

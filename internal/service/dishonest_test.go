@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -73,8 +74,8 @@ func TestDishonestNode(t *testing.T) {
 		return nil
 	}
 	good := await(n.Nodes[0], ocsp.Good)
-	// A member can sign any status with its responder key. This key stands for one.
-	responderKey := devnettest.NewKey(t)
+	// A member can sign any status with its responder key.
+	responderKey := testkit.Must(keystore.Open(filepath.Join(n.Dir, "orgs", "ca-a", "responder.key")))
 	responder := testkit.Must(x509.ParseCertificate(testkit.Must(quorateocsp.DelegatedResponder(issuer, testkit.Must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
 		responderKey.Public(), "member", time.Now().Add(-time.Minute), time.Now().Add(time.Hour), rand.Reader))))
 	claim := func(status int, lasts time.Duration) []byte {
@@ -89,6 +90,7 @@ func TestDishonestNode(t *testing.T) {
 	forged[bytes.Index(forged, testkit.Must(ocsp.ParseResponse(forged, issuer)).Signature)+10] ^= 1
 	testkit.Check(t, op.Stop())
 
+	// The first node has two URLs, which must not count as two members.
 	withFirstNode := func(t *testing.T, path string, h http.HandlerFunc) *service.Service {
 		proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0])))
 		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -98,9 +100,12 @@ func TestDishonestNode(t *testing.T) {
 				proxy.ServeHTTP(w, r)
 			}
 		}))
+		alias := httptest.NewServer(first.Config.Handler)
 		t.Cleanup(first.Close)
+		t.Cleanup(alias.Close)
 		cfg := *op.Config
-		cfg.Ledger.Nodes, cfg.Disabled = slices.Concat([]string{first.URL}, n.Nodes[1:]), []string{"responders"}
+		cfg.Ledger.Nodes = slices.Concat([]string{first.URL, alias.URL}, n.Nodes[1:])
+		cfg.Disabled = []string{"responders"}
 		s := testkit.Must(service.Start(ctx, &cfg, daemon.Options{}))
 		t.Cleanup(func() { op.HTTP.CloseIdleConnections(); testkit.Check(t, s.Stop()) })
 		testkit.Check(t, s.Env.Mirror.Await(ctx, testkit.Must(n.Client.Head(ctx)).Size))
@@ -208,6 +213,11 @@ func TestDishonestNode(t *testing.T) {
 		}
 		if a, err := latest(op.Config.Audit.Trail, denier.URL, "http://127.0.0.1:1"); err == nil {
 			t.Errorf("one node has passed off %+v as the newest anchor, which would hide a restore", a)
+		}
+		alias := httptest.NewServer(httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0]))))
+		defer alias.Close()
+		if _, err := latest("new", n.Nodes[0], alias.URL, denier.URL, "http://127.0.0.1:1"); err == nil {
+			t.Error("one member with two URLs has shown that there is no anchor")
 		}
 		if _, err := latest("new", append([]string{forger.URL}, n.Nodes[1:]...)...); err != nil {
 			t.Errorf("one node keeps a new service from starting: %v", err)

@@ -3,6 +3,7 @@ package service
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -102,8 +103,8 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer.body) // The client may be gone.
 }
 
-// relay returns the first credible answer of a node, or an unconfirmed one that enough nodes give for one of them to be
-// honest. If there is none, it returns an error response.
+// relay returns the first credible answer of a node, or an unconfirmed one that enough members sign for one of them to
+// be honest. If there is none, it returns an error response.
 func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 	fallback := relayed{body: xocsp.TryLaterErrorResponse}
 	leave, err := o.slots.Occupy(r.Context(), share.Client(r.RemoteAddr), nil)
@@ -111,7 +112,7 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 		return fallback
 	}
 	defer leave()
-	q, claims := o.checker.question(r, body), map[string]int{}
+	q, claims := o.checker.question(r, body), map[string]client.Witnesses{}
 	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
 		return o.ask(r.WithContext(ctx), o.nodes[node], body)
 	}) {
@@ -126,15 +127,28 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 		if q != nil {
 			v, claim = o.verdict(r.Context(), a.Node, a.Value.body, q)
 		}
+		members := claims[claim]
 		if v == unconfirmed {
-			claims[claim]++
+			members.Add(o.signer(r.Context(), a.Value.body, q))
+			claims[claim] = members
 		}
-		if v == credible || v == unconfirmed && claims[claim] > o.env.Ledger.Trust().Policy().F() {
+		if v == credible || v == unconfirmed && members.Enough() {
 			o.state.Prefer(a.Node)
 			return a.Value
 		}
 	}
 	return fallback
+}
+
+// signer returns the member that has signed a response which is not invalid.
+func (o *ocspRelay) signer(ctx context.Context, response []byte, q *question) client.Witness {
+	answer, err := xocsp.ParseResponseForCert(response, &x509.Certificate{SerialNumber: q.ids[0].Serial}, nil)
+	if err != nil || answer.Certificate == nil {
+		return client.Witness{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	return o.env.Ledger.Responder(ctx, answer.Certificate.RawSubjectPublicKeyInfo)
 }
 
 // verdict checks a node's response. If that differs from the mirror, the node may just be ahead. The mirror then reads

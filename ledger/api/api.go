@@ -40,7 +40,7 @@ type Config struct {
 	Contracts Contracts // required
 
 	Delegations   Delegations      // required; stores OCSP responder certificates
-	AbsenceSigner AbsenceSigner    // signs statements that a certificate is not published; zero for a replica
+	AbsenceSigner AbsenceSigner    // signs absence statements and attestations; zero for a replica
 	Settler       Settler          // required; waits for blocks to become final
 	Sealed        Sealed           // checkpoints of earlier logs; nil if there are none
 	PostQuantum   PostQuantum      // nil if there are no post-quantum proofs

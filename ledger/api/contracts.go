@@ -44,7 +44,7 @@ func (a *api) contractRoutes(r routes) {
 	r.post("/contracts/{contract}/commands/{command}", a.command, calling...)
 	r.get("/contracts/{contract}/queries/{query}", a.query, querying...)
 	r.post("/contracts/{contract}/queries/{query}", a.query, querying...)
-	r.get("/contracts/{contract}/value", a.value, reading...)
+	r.attested().get("/contracts/{contract}/value", a.value, reading...)
 	r.get("/contracts/{contract}/history", a.contractHistory, reading...)
 	r.get("/contracts/{contract}/events", a.contractEvents, reading...)
 }

@@ -26,10 +26,15 @@ func (c *Client) contractPath(name, route string, values url.Values) string {
 }
 
 func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
+	return askJSON[T](ctx, c, request{method: http.MethodGet, path: path})
+}
+
+// askJSON is like getJSON, for any request.
+func askJSON[T any](ctx context.Context, c *Client, r request) (*T, error) {
 	var raw []byte
 	err := c.retryBusy(ctx, failover.Long, func() (err error) {
-		raw, err = c.get(ctx, path)
-		return err
+		raw, err = c.ask(ctx, r)
+		return translate(err)
 	})
 	if err != nil {
 		return nil, err
@@ -130,7 +135,8 @@ const defaultValueAge = 5 * time.Minute
 // written; the latter cannot be proved.
 func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 	v, err := withFailover(c, func() (*Value, error) {
-		reported, err := getJSON[wire.Value](ctx, c, c.contractPath(name, "/value", url.Values{"key": {key}}))
+		path := c.contractPath(name, "/value", url.Values{"key": {key}})
+		reported, err := askJSON[wire.Value](ctx, c, request{method: http.MethodGet, path: path, attestable: true})
 		if err != nil {
 			return nil, err
 		}

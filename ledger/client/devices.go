@@ -117,7 +117,7 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 }
 
 // HeldDevice returns the device that an organisation holds and whose unproven identity key has the given key id; see
-// [ledger.HeldID]. A nil result means that one node reports no such device, which is not verified.
+// [ledger.HeldID]. A nil result means that the nodes report no such device, which is not verified.
 func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	sources := c.Sources()
 	d, err := c.heldDevice(ctx, key, holder)
@@ -148,7 +148,7 @@ func (c *Client) heldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 // Devices looks devices up and verifies the answers, with one request for up to wire.MaxDevices. Each id is a
 // Device.Key, a Device.ID, which stands for the device's current key, or the SHA-256 of a certificate for an unproven
 // key. The result has the order of ids. A nil element means that no node that was asked reports such a device. That
-// cannot be verified, so Devices asks f+1 nodes if it has that many.
+// cannot be verified, so Devices then asks all of [Client.Sources].
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
 	var out []*Device
 	for part := range slices.Chunk(ids, wire.MaxDevices) {
@@ -162,7 +162,7 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	return out, nil
 }
 
-// findMissing asks f further nodes for the devices that are nil, so that one node cannot deny that they exist. The
+// findMissing asks the other nodes for the devices that are nil, so that one node cannot deny that they exist. The
 // client stays with a node that knows more.
 func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*Device) {
 	if !slices.Contains(devices, nil) {
@@ -214,7 +214,8 @@ func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	if err != nil {
 		return nil, err
 	}
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/devices"), "application/json", body)
+	raw, err := c.ask(ctx, request{method: http.MethodPost, path: c.v1("/devices"), contentType: "application/json",
+		body: body, attestable: true})
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(ids) > 1 {
 		first, err := c.devices(ctx, ids[:len(ids)/2])
 		if err != nil {

@@ -48,11 +48,12 @@ func (c *Client) fork() *Client {
 	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize, nodes: c.nodes.Fork()}
 }
 
-// Sources returns clients that start at different nodes, of which at least one is honest: f+1, or as many as there are
-// nodes. The first is c. Ask them in turn for something that a node could leave out unnoticed, such as a list's item.
+// Sources returns a client that starts at each of the nodes. The first is c. Ask them in turn for something that a node
+// could leave out unnoticed, such as a list's item. Fewer would not do, because any number of URLs may belong to one
+// dishonest member, or to replicas.
 func (c *Client) Sources() []*Client {
 	sources := []*Client{c}
-	for trust := c.Trust(); trust != nil && len(sources) < min(trust.Policy().F()+1, len(c.cfg.Nodes)); {
+	for len(sources) < len(c.cfg.Nodes) {
 		next := sources[len(sources)-1].fork()
 		next.nextNode()
 		sources = append(sources, next)

@@ -26,6 +26,8 @@ type request struct {
 	takes time.Duration
 	// check, if it is set, rejects a response, so that the next node is asked.
 	check func([]byte) error
+	// attestable is set if a member signs its response on request; see [Client.Attest].
+	attestable bool
 }
 
 func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
@@ -85,6 +87,7 @@ func (c *Client) prepare(ctx context.Context, takes time.Duration) time.Duration
 
 // send sends a request to one node.
 func (c *Client) send(ctx context.Context, node string, r request) ([]byte, error) {
+	attested := challenge(ctx, &r)
 	req, err := http.NewRequestWithContext(ctx, r.method, node+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return nil, err
@@ -98,6 +101,11 @@ func (c *Client) send(ctx context.Context, node string, r request) ([]byte, erro
 		return nil, err
 	}
 	defer resp.Body.Close()
+	if attested != nil {
+		if err := attested.record(r, resp); err != nil {
+			return nil, fmt.Errorf("reading the answer: %w", err)
+		}
+	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, rejection{problem.Read(resp)}
 	}

@@ -49,9 +49,9 @@ type watched struct {
 	certificate *certificateRecord // nil if it is not published or the lookup failed
 	device      *deviceRecord
 	err         error
-	shown       int       // the number of nodes that have shown the device when all were asked
-	confirmed   uint64    // the size of the log at which enough nodes confirmed the device's record, or 0
-	retry       time.Time // until when a refusal stands without a new lookup
+	shown       client.Witnesses // the members that have shown the device when all nodes were asked
+	confirmed   uint64           // the size of the log at which enough members confirmed the device's record, or 0
+	retry       time.Time        // until when a refusal stands without a new lookup
 }
 
 // A lookup is the search for one certificate, which all clients that present it wait for.
@@ -209,7 +209,9 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	batch = l.finish(batch, l.fetchCertificates(ctx, k, batch), false)
 	batch = l.finish(batch, l.addDevices(ctx, k, batch, askDevices(ctx, l.cfg.Client, deviceIDs(batch), 0, lookupTimeout)), false)
 	var err error
-	if next(); len(l.nodes) > 1 && len(batch) > 0 {
+	next()
+	// One node has nothing to add to its own answer, unless its member's word is enough.
+	if len(batch) > 0 && (len(l.nodes) > 1 || l.cfg.Client.Trust().Policy().F() == 0) {
 		batch, err = l.askEveryNode(ctx, k, batch)
 	}
 	l.finish(batch, err, true)
@@ -247,7 +249,8 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 			return false
 		}
 		if cause := cmp.Or(w.err, err); c == nil && (cause != nil || w.certificate != nil) {
-			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cmp.Or(cause, errors.New("too few nodes show its device")))
+			cause = cmp.Or(cause, errors.New("too few members show its device"))
+			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cause)
 		}
 		to, from := &w.under.admitted, &w.under.refused
 		if c == nil || !l.cfg.Admits(c) {
@@ -313,35 +316,47 @@ func deviceIDs(batch []*lookup) (ids []ledger.Hash) {
 // A deviceAnswer has the verified devices that one source shows.
 type deviceAnswer struct {
 	devices map[ledger.Hash]*client.Device
-	size    uint64 // the number of log entries that the node claimed to have before it answered, or 0 if it was not asked
+	size    uint64         // how many log entries the node claimed to have first, or 0 if it was not asked
+	by      client.Witness // the member that has signed the answer and that size, if any
 	err     error
 }
 
 // askDevices asks a source about devices. If size is not 0, it first waits until the source has that many log entries,
-// because an honest node that is behind would confirm a liar's omission.
+// because an honest node that is behind would confirm a liar's omission. It then also has the answer signed.
 func askDevices(ctx context.Context, source *client.Client, ids []ledger.Hash, size uint64, timeout time.Duration) deviceAnswer {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := deviceAnswer{devices: map[ledger.Hash]*client.Device{}, size: size}
 	a.err = source.Retry(ctx, func() error {
-		if size > 0 {
-			if err := source.AwaitSize(ctx, size, timeout); err != nil {
-				return err
-			}
+		if size == 0 {
+			return a.fetch(ctx, source, ids)
 		}
-		devices, err := source.Devices(ctx, ids)
-		for i, d := range devices {
-			if d != nil && d.ID == ids[i] {
-				a.devices[d.ID] = d
-			}
+		err := source.AwaitSize(ctx, size, timeout)
+		if err != nil {
+			return err
+		}
+		attested := source.Attest(ctx, func(ctx context.Context) { err = a.fetch(ctx, source, ids) })
+		if err == nil && attested.Size >= size {
+			a.by = attested.Witness
 		}
 		return err
 	})
 	return a
 }
 
+// fetch adds the devices that a source shows.
+func (a *deviceAnswer) fetch(ctx context.Context, source *client.Client, ids []ledger.Hash) error {
+	devices, err := source.Devices(ctx, ids)
+	for i, d := range devices {
+		if d != nil && d.ID == ids[i] {
+			a.devices[d.ID] = d
+		}
+	}
+	return err
+}
+
 // addDevices adds an answer to the lookups. A node can leave entries out but cannot invent any, so the most complete
-// record wins. It is confirmed once f+1 nodes have shown the device, and at least two, because a node may be a replica.
+// record wins. It is confirmed once f+1 members have shown the device.
 func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a deviceAnswer) error {
 	var names []ledger.OrgID
 	for _, d := range a.devices {
@@ -360,10 +375,7 @@ func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a
 		if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), w.device.extent()) > 0 {
 			w.device = r
 		}
-		if a.size > 0 {
-			w.shown++
-		}
-		if w.shown > max(1, l.cfg.Client.Trust().Policy().F()) {
+		if w.shown.Add(a.by); w.shown.Enough() {
 			w.confirmed = a.size
 		}
 	}
