@@ -4,22 +4,35 @@ This module follows docs/reference/formats/README.md and shares no code with the
 marked "# check" in turn, and expects a test vector to fail.
 """
 import base64, calendar, contextlib, hashlib, re, time, zlib
+
 from cryptography import exceptions
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
 from . import dates, mldsa
+
 sha256 = lambda *parts: hashlib.sha256(b"".join(parts)).digest()
 b64, unb64 = lambda data: base64.b64encode(data).decode(), base64.b64decode
+
+
 class Refused(Exception): pass  # The message is the slug of the failed check.
+
+
 def need(ok, slug):
     if not ok: raise Refused(slug)
+
+
 @contextlib.contextmanager
 def otherwise(slug):
     """Turns any error from malformed input into a refusal with this slug."""
     try: yield
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, zlib.error, exceptions.InvalidSignature):
         raise Refused(slug)
+
+
 # --- CBOR. A verifier needs only integers, strings, arrays, maps and true.
 TRUE = object()  # Python's True would equal the map key 1.
+
+
 def item(b, at):
     """Decodes one item leniently. Returns the value and the offset of its end."""
     if b[at] == 0xf5: return TRUE, at + 1
@@ -33,6 +46,8 @@ def item(b, at):
         value, at = item(b, at)
         items.append(value)
     return (items if major == 4 else dict(zip(items[::2], items[1::2]))), at
+
+
 def encode(v):
     if v is TRUE: return b"\xf5"
     major, v = {int: 0, bytes: 2, str: 3, list: 4, dict: 5}[type(v)], v.encode() if type(v) is str else v
@@ -42,12 +57,16 @@ def encode(v):
     head = bytes([major << 5 | {0: n, 1: 24, 2: 25, 4: 26, 8: 27}[size]]) + n.to_bytes(8, "big")[8 - size:]
     pairs = sorted(encode(k) + encode(x) for k, x in v.items()) if major == 5 else map(encode, v) if major == 4 else ()
     return head + (v if major in (2, 3) else b"".join(pairs))
+
+
 def decode(b, rule, slug):
     """Decodes b, which must be canonical and match the rule. The file size limits and the rules bound all sizes."""
     with otherwise(slug):
         v, _ = item(b, 0)
         need(rule(v) and encode(v) == b, slug)  # check
     return v
+
+
 # A rule is a function that reports whether a value matches a type in the specification's CDDL.
 uint = lambda low=0, high=2**64 - 1: lambda v: type(v) is int and low <= v <= high
 bstr = lambda low=0, high=2**32: lambda v: type(v) is bytes and low <= len(v) <= high
@@ -68,11 +87,15 @@ EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3:
                                           {7: HASH, 8: row(uint(), many(uint(), 1, 16)), 9: HASH, 10: many(row(uint(), uint(), uint()), 1, 64)}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
+
+
 def body(rule, *ops):
     """Returns the rule for an operation that has one of these operation numbers."""
     whole = lambda v: type(v) is list and len(v) == 2 and type(v[0]) is int and v[0] in ops and rule(v[1])
     whole.ops = ops
     return whole
+
+
 STEP = {1: uint(), 2: bstr(1, 40960), 3: HASH, 4: uint()}
 PROVED = table({**STEP, 5: uint(-2**63, 2**63 - 1), 6: bstr(64, 4627)}, {7: bstr(1, 2614), 8: HASH, 9: HASH})
 REWORKED = table({**STEP, 8: HASH, 10: table({1: bstr(20, 20)}, {2: many(HASH, 1, 40), 3: FLAG})}, {9: HASH})
@@ -87,17 +110,25 @@ VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()
 CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
 RECEIPT = table({1: uint(1, 1), 2: bstr(), 3: bstr()}, {4: many(bstr(), 1)})
 STATUS = table({1: uint(1, 1), 2: bstr(), 3: uint(), 4: bstr(), 5: many(HASH)}, {6: row(uint(), bstr(), many(HASH))})
+
+
 # --- Text formats. Each is parsed leniently and encoded again, and the result must equal the input.
 name_ok = lambda s: s != "" and not re.search(r"[\0-\x1f\s+]", s)
 key_name_ok = lambda s: name_ok(s) and not re.search("[#\x7f]", s) and len(s.encode()) <= 255
+
+
 def numbered(origin):
     """Returns the channel and the log number in an origin. An origin of any other form matches only itself."""
     m = re.fullmatch("([^/]+/[^/]+/)(0|[1-9][0-9]*)", origin)
     return (m[1], int(m[2])) if m and int(m[2]) < 2**64 else (origin + "\n", 0)
+
+
 note_key_id = lambda name, typed: sha256(name.encode(), b"\n", typed)[:4]
 URL = r"(?=.{1,512}$)https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!\"$-~]*)?"
 ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20})|%s)"
 TERM %= "suspended ([1-9][0-9]{0,19})((?: [a-z0-9-]{1,32})+)"
+
+
 @otherwise("bad-policy")
 def parse_policy(data, now, bad="bad-policy"):
     """Returns the log keys, the cosigner keys and the quorum size. A key is (name, note key id, public key)."""
@@ -144,6 +175,8 @@ def parse_policy(data, now, bad="bad-policy"):
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
     need(now < terms[3], "policy-expired")  # check
     return logs, witnesses, q
+
+
 @otherwise("bad-checkpoint")
 def parse_note(data, bad="bad-checkpoint"):
     """Returns the body, origin, size, root and signatures. A signature is (name, note key id + signature bytes)."""
@@ -156,6 +189,8 @@ def parse_note(data, bad="bad-checkpoint"):
     need(len(data) <= 65536 and 1 <= len(sigs) <= 100 and 0 <= size < 2**63 and len(root) == 32, bad)  # check
     need(name_ok(origin) and len(origin.encode()) <= 255 and all(name_ok(n) and s[4:] for n, s in sigs), bad)  # check
     return body.encode(), origin, size, root, sigs
+
+
 @otherwise("bad-proof-file")
 def parse_proof(data, bad="bad-proof-file"):
     """Returns the extra data, the log index, the inclusion path and the parsed checkpoint of a tlog-proof."""
@@ -167,6 +202,8 @@ def parse_proof(data, bad="bad-proof-file"):
     need(data == "\n".join(again).encode() + b"\n\n" + note and len(data) <= 137216, bad)  # check
     need(len(extra) <= 49000 and 0 <= index < 2**63 - 1 and len(path) <= 63 and {*map(len, path)} <= {32}, bad)  # check
     return extra, index, path, parse_note(note)
+
+
 # --- Proofs and the final result.
 def included(index, size, leaf, path, root):
     at, last, h = index, size - 1, leaf
@@ -176,17 +213,23 @@ def included(index, size, leaf, path, root):
         while at == last and at and not at & 1: at, last = at >> 1, last >> 1
         at, last = at >> 1, last >> 1
     return index < size and last == 0 and h == root  # check
+
+
 def signed(keys, sig, data):
     """Refuses the checkpoint unless one of the keys signed data."""
     for key in keys:
         with contextlib.suppress(ValueError, exceptions.InvalidSignature):
             return Ed25519PublicKey.from_public_bytes(key).verify(sig, data)
     raise Refused("bad-checkpoint")
+
+
 def subtree(cosigner, timestamp, note):
     """Returns the message of an ML-DSA cosignature, which covers the entries from 0 to the checkpoint's size."""
     _, origin, size, root, _ = note
     counted = lambda name: bytes([len(name.encode())]) + name.encode()
     return b"subtree/v1\n\0" + counted(cosigner) + timestamp + counted(origin) + size.to_bytes(16, "big") + root
+
+
 def proof(policy, file, rule, entry):
     """Verifies a tlog-proof. Returns its extra data and index, and the checkpoint's size, root, log number and time."""
     (logs, witnesses, q), (extra, index, path, note), times = policy, parse_proof(file), []
@@ -213,12 +256,16 @@ def proof(policy, file, rule, entry):
     need(len(times) >= q, "quorum-not-reached")  # check
     need(included(index, size, sha256(b"\0", entry(extra)), path, root), "not-included")  # check
     return extra, index, size, root, number, sorted(times, reverse=True)[q - 1]
+
+
 def last_epoch(entry, index, size, number):
     need(index == size - 1, "epoch-not-last")  # check
     epoch = decode(entry, EPOCH, "not-an-epoch")[2]
     need(epoch[2] <= index, "epoch-mismatch")  # check
     need(decode(epoch[1][0], HEADER, "not-an-epoch")[3] <= number, "epoch-of-later-log")  # check
     return epoch
+
+
 def status(policy, file, log_index):
     """Verifies a status proof. Returns the status, its time, the bulk revocations that may have caused it, the epoch and its log."""
     x, index, size, root, number, when = proof(policy, file, STATUS, lambda x: x[2])
@@ -245,11 +292,15 @@ def status(policy, file, log_index):
         need(given, "bad-cause")  # check
         need(given[0] == bits, "cause-status-mismatch")  # check
     return bits, when, revocations, epoch, number
+
+
 def tree(hashes):
     """Returns the Merkle root of a list of leaf hashes."""
     if len(hashes) < 2: return hashes[0] if hashes else sha256()
     k = 1 << (len(hashes) - 1).bit_length() - 1
     return sha256(b"\1", tree(hashes[:k]), tree(hashes[k:]))
+
+
 def snapshot(policy, file, log_index, bad="bad-snapshot-file"):
     """Is like status, but verifies a snapshot file, which contains all status chunks."""
     with otherwise(bad):
@@ -267,6 +318,8 @@ def snapshot(policy, file, log_index, bad="bad-snapshot-file"):
     bits = chunks[log_index // 1024][log_index % 1024 // 4] >> 2 * (log_index % 4) & 3
     need(bits != 0, "no-status")  # check
     return bits, when, [], epoch, number
+
+
 def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only):
     """Returns "good", "published" or the slug of the first failed check. Times are in seconds."""
     try:
