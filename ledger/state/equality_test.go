@@ -237,8 +237,9 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 	loaded := same()
 	// Submit everything again. All replicas must refuse it in the same way, without any effect.
 	h.now = h.now.Add(time.Second)
-	for from := 0; from < len(h.past); from += ledger.MaxUnlogged {
-		b := h.next(h.past[from:min(len(h.past), from+ledger.MaxUnlogged)]...)
+	const perBlock = 64 // few enough for the limit on a block's signature weight
+	for from := 0; from < len(h.past); from += perBlock {
+		b := h.next(h.past[from:min(len(h.past), from+perBlock)]...)
 		y, err := state.Execute(loaded, b, facts)
 		if err != nil {
 			t.Fatal(err)
