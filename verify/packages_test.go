@@ -105,7 +105,16 @@ func (w *workshop) checkCommand(installed string) {
 	const all = "./link --policy policy --status-proof cert.status "
 	w.expect("ln -s "+installed+" link; "+all+"cert.pem", "good", 0)
 	w.expect("./link --policy policy cert.pem", "status-not-checked", 3)
-	w.expect("cat cert.pem cert.pem > two; "+all+"--receipt=cert.pem.tlog-proof two", "bad-certificate-file", 1)
+	// In each of these files, another parser would find something else than the good certificate.
+	for _, file := range []string{
+		`cat cert.pem cert.pem`,
+		`sed 's/CERTIFICATE/X509 CERTIFICATE/' cert.pem; cat cert.pem`,
+		`sed 's/CERTIFICATE/TRUSTED CERTIFICATE/' cert.pem; cat cert.pem`,
+		`sed '$s/^/====:\n\nAAAA\n/' cert.pem`,              // What precedes the empty line is a header.
+		`printf '\x30\x83\1\0\0%65000s\n' ''; cat cert.pem`, // DER of 64 KiB has a longer header.
+	} {
+		w.expect("("+file+") > odd; "+all+"--receipt=cert.pem.tlog-proof odd", "bad-certificate-file", 1)
+	}
 	for _, script := range []string{"./link", all + "cert.pem --help", all + "--published-only cert.pem",
 		"./link --policy policy --status cert.status cert.pem", all + "--policy policy cert.pem",
 		all + "--max-age never cert.pem", all + "cert.pem --max-age", all + "cert.pem cert.pem", all + "missing.pem",

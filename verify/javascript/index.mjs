@@ -41,11 +41,14 @@ export function verify(certificate, { policy, receipt, status, maxAge = 86400, n
 
 const currentTime = () => Math.floor(Date.now() / 1000);
 
-// der returns the DER of a certificate, or no bytes if a PEM file does not have exactly one.
+const PEM = /-----BEGIN CERTIFICATE-----([A-Za-z0-9+/\t-\r ]+(?:=[\t-\r ]*){0,2})-----END CERTIFICATE-----/;
+
+// der returns the DER of a certificate, or no bytes unless a PEM file has exactly one block, of plain base64. The caller
+// goes on to use the same file, so no other parser may find a different certificate in it.
 function der(certificate) {
-  const text = certificate.toString("latin1");
-  // DER may contain any text, so its header decides.
-  if (/^\x30[\x81\x82]/.test(text) || !text.includes("-----BEGIN")) return certificate;
-  const blocks = [...text.matchAll(/-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----/gs)];
-  return Buffer.from(blocks.length === 1 ? blocks[0][1] : "", "base64");
+  const text = certificate.toString("latin1"), blocks = text.split("-----BEGIN").length - 1;
+  // DER may contain any text, so its first byte decides.
+  if (certificate[0] === 0x30 || blocks === 0) return certificate;
+  const block = blocks === 1 ? PEM.exec(text) : null;
+  return Buffer.from(block?.[1] ?? "", "base64");
 }

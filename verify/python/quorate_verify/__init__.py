@@ -17,6 +17,7 @@ from . import core
 __all__ = ["Refused", "verify"]
 
 _INDETERMINATE = ("stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired")
+_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/\s]+(?:=\s*){0,2})-----END CERTIFICATE-----")
 
 
 class Refused(Exception):
@@ -49,11 +50,14 @@ def verify(certificate: bytes, *, policy: bytes, receipt: bytes, status: bytes |
 
 
 def _der(certificate):
-    """Returns the DER of a certificate, or no bytes if a PEM file does not have exactly one."""
-    if certificate[:2] in (b"\x30\x81", b"\x30\x82") or b"-----BEGIN" not in certificate:
-        return certificate  # DER may contain any text, so its header decides.
-    blocks = re.findall(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", certificate, re.S)
+    """Returns the DER of a certificate, or no bytes unless a PEM file has exactly one block, of plain base64.
+
+    The caller goes on to use the same file, so no other parser may find a different certificate in it.
+    """
+    if certificate[:1] == b"\x30" or b"-----BEGIN" not in certificate:
+        return certificate  # DER may contain any text, so its first byte decides.
+    block = _PEM.search(certificate)
     try:
-        return base64.b64decode(blocks[0]) if len(blocks) == 1 else b""
+        return base64.b64decode(block[1]) if block and certificate.count(b"-----BEGIN") == 1 else b""
     except binascii.Error:
         return b""
