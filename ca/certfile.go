@@ -106,7 +106,9 @@ func certificateInPEM(text []byte) ([]byte, error) {
 	}
 	var all [][]byte
 	var other bool
+	skipped := bytes.Count(text, []byte("-----BEGIN "))
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		skipped--
 		switch block.Type {
 		case "CERTIFICATE", "X509 CERTIFICATE":
 			all = append(all, block.Bytes)
@@ -130,6 +132,8 @@ func certificateInPEM(text []byte) ([]byte, error) {
 		return nil, ErrNotCertificate
 	case other:
 		return nil, errors.New("a PEM block is not a certificate")
+	case skipped > 0: // OpenSSL reads some blocks that pem.Decode skips, and would find another certificate.
+		return nil, errors.New("a PEM block is damaged")
 	}
 	for i := 1; i < len(all); i++ {
 		if !issued(all[i], all[i-1]) {

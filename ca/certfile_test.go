@@ -45,6 +45,8 @@ func TestCertificateFile(t *testing.T) {
 		"empty": nil, "one byte": {0x30}, "text": []byte("no certificate"), "two": append(bytes.Clone(data), data...),
 		"wrong block": bytes.ReplaceAll(data, []byte("CERTIFICATE"), []byte("PUBLIC KEY")), "cut": data[:len(data)/2],
 		"huge": append(data, bytes.Repeat([]byte("x"), 65<<10)...),
+		// OpenSSL reads the first block, and pem.Decode skips it.
+		"skipped block": append(bytes.ReplaceAll(data, []byte("-\n"), []byte("-\f\n")), data...),
 	} {
 		testkit.Check(t, os.WriteFile(path, content, 0o644))
 		if _, err := ca.ReadCertificate(path); err == nil {
