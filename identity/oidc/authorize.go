@@ -178,7 +178,7 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 		return a, invalidRequest("state, nonce or code_challenge is too long")
 	case len(a.Message) > 140 || !displayPattern.MatchString(a.Message):
 		return a, goidc.NewError(goidc.ErrorCodeInvalidBindingMessage, "binding_message must be one line of at most 140 bytes")
-	case len(slices.DeleteFunc(slices.Clone(a.Scopes), purposePattern.MatchString)) < len(a.Scopes)-1:
+	case severalPurposes(a.Scopes):
 		return a, goidc.NewError(goidc.ErrorCodeInvalidScope, "a request can state only one purpose")
 	}
 	return a, nil

@@ -84,6 +84,11 @@ func purposeOf(scopes []string) string {
 	return ""
 }
 
+// severalPurposes reports whether scopes state more purposes than the one that a person is shown.
+func severalPurposes(scopes []string) bool {
+	return len(slices.DeleteFunc(slices.Clone(scopes), purposePattern.MatchString)) < len(scopes)-1
+}
+
 // intersect returns the elements of a that are in b.
 func intersect(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return !slices.Contains(b, s) })

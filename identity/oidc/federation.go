@@ -190,7 +190,7 @@ func (p *Provider) acceptReferral(w http.ResponseWriter, r *http.Request) error 
 	}
 	if !login.ValidID(ref.RequestID) || len(ref.Scopes) > 16 || len(ref.Nonce) > 512 || slices.ContainsFunc(ref.Scopes, unknownScope) ||
 		len(ref.Demand.Required)+len(ref.Demand.Preferred) > 2*len(acrValues) || ref.Demand.Subject != "" ||
-		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) {
+		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) || severalPurposes(ref.Scopes) {
 		return reason.New(reason.UntrustedOperator, "the referral is malformed")
 	}
 	ref.Scopes = withoutScope(ref.Scopes, scopeGroups) // Groups are only for the operator's own apps.

@@ -96,6 +96,11 @@ func TestRefusedReferrals(t *testing.T) {
 	good := testkit.Must(one.seal(typeReferral, "op-two", ref))
 	refer(good).shows(t, http.StatusOK, "Demo shop")
 
+	t.Log("the pages would show only one of the purposes that the person signs")
+	hidden := ref
+	hidden.Scopes = []string{"openid", "dpv:FraudPreventionAndDetection", "dpv:Marketing"}
+	refer(testkit.Must(one.seal(typeReferral, "op-two", hidden))).shows(t, http.StatusBadRequest, "untrusted-operator")
+
 	foreign := testkit.Must(three.seal(typeReferral, "op-two", ref))
 	three.cfg.Ledger = one.cfg.Ledger
 	for name, sealed := range map[string]string{
