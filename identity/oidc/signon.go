@@ -26,7 +26,7 @@ import (
 // Kinds of cookies for siteCookie.
 const (
 	sessionCookie = "session" // the secret of the browser's session; it ends when the browser closes
-	lastCookie    = "last"    // the id of that session; it outlasts a restart, but signs nobody in
+	lastCookie    = "last"    // the encrypted id of that session; it outlasts a restart, but signs nobody in
 	marksCookie   = "apps"    // a mark for each of the last maxMarks consents that were approved in this browser
 	bindingCookie = "browser" // a random value that ties logins to this browser; see Provider.bind
 	knownCookie   = "known"   // see Provider.knownMark
@@ -74,11 +74,13 @@ func (p *Provider) browserByID(ctx context.Context, id string) (*session, error)
 
 // lastBrowser is like browser, but also finds the session of a browser that has been restarted. Apps keep their
 // sessions across a restart, so a logout or another person's login must still end it.
+//
+// The cookie is encrypted like a sid, because the account page shows the plain id to the holder of any key.
 func (p *Provider) lastBrowser(r *http.Request) (*session, error) {
 	if b, err := p.browser(r); b != nil || err != nil {
 		return b, err
 	}
-	return p.browserByID(r.Context(), cookie(r, p.siteCookie(lastCookie)))
+	return p.browserByID(r.Context(), p.browserID(cookie(r, p.siteCookie(lastCookie)), lastCookie))
 }
 
 // continues reports whether a login belongs in a browser's session: it is by the same person, and a visitor has made
@@ -238,7 +240,7 @@ func (p *Provider) issue(w http.ResponseWriter, r *http.Request, s *session, lif
 	if token != "" {
 		p.setCookie(w, p.siteCookie(sessionCookie), token, "/", 0)
 	}
-	p.setCookie(w, p.siteCookie(lastCookie), b.id, "/", b.purgeAt.Sub(s.AskedAt))
+	p.setCookie(w, p.siteCookie(lastCookie), p.sessionID(b.id, lastCookie), "/", b.purgeAt.Sub(s.AskedAt))
 	if s.Local != nil && s.Local.ConsentID != "" {
 		mark := p.mark(s.Local.ConsentID)
 		marks := append(slices.DeleteFunc(p.marks(r), func(m string) bool { return m == mark }), mark)
