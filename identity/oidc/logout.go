@@ -147,9 +147,11 @@ func (p *Provider) announceLogout(b *session, detail string) {
 	}
 }
 
-// announceSuspension queues the notices for all of a person's browsers, whose sessions the transaction deletes.
-func (p *Provider) announceSuspension(tx *store.Tx, did string) {
-	all := p.sessions.within(tx, did)
+// announceSignOut is a person.SignOut. It queues the notices for the logins that the operator has ended.
+func (p *Provider) announceSignOut(tx *store.Tx, did, keyID string) {
+	all := slices.DeleteFunc(p.sessions.within(tx, did), func(s *session) bool {
+		return keyID != "" && (s.Local == nil || s.Flow != flowBrowser && s.Local.KeyID != keyID)
+	})
 	for _, b := range all {
 		if b.Flow == flowBrowser {
 			p.queueNotices(tx, did, logoutNotices(b, all))

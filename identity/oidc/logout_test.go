@@ -327,3 +327,56 @@ func TestServerAppWithACommandLine(t *testing.T) {
 	v.RedirectURIs = []string{web}
 	v.claims(v.silently())
 }
+
+func TestEndsAtTheOperatorNotifyApps(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(one, two *operator, bob *subscriber){
+		"a removed key": func(_, two *operator, bob *subscriber) {
+			testkit.Must(two.cfg.Persons.RemoveKey(t.Context(), bob.did, two.keysOfPerson(bob.did)[0].ID()))
+		},
+		"a SIM change": func(_, two *operator, bob *subscriber) { two.reportSIMChange(bob.did) },
+		"an erasure": func(_, two *operator, bob *subscriber) {
+			expect(two.t, two.cfg.Persons.ScheduleErasure(t.Context(), bob.did), reason.Accepted)
+		},
+		"a porting": func(one, two *operator, bob *subscriber) {
+			testkit.Must(one.PortIn(t.Context(), bob.porting(one, nil)))
+			expect(two.t, two.cfg.Persons.Maintain(t.Context()), reason.Accepted)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			one, two, bob, _ := setupTwo(t)
+			shop, local := one.listener(), two.listener()
+			visiting := visitor{shop.app, newTab(), t, bob, bobNumber, "op-two"}.login()
+			atHome := visitor{local.app, newTab(), t, bob, bobNumber, ""}.login()
+			end(one, two, bob)
+			notify(two, one)
+			shop.heard(visiting)
+			local.heard(atHome)
+		})
+	}
+}
+
+func TestRemovedKeyLeavesTheLoginsOfOthers(t *testing.T) {
+	t.Parallel()
+	o, alice, _ := setup(t)
+	shop := o.listener()
+	shop.withPasskey(o.endorsedPasskey(alice))
+	byCard := visitor{shop.app, newTab(), t, alice, aliceNumber, ""}.login()
+	testkit.Must(o.cfg.Persons.RemoveKey(t.Context(), alice.did, o.keysOfPerson(alice.did)[0].ID()))
+	notify(o)
+	shop.heard(byCard)
+}
+
+// TestListedBrowserCannotBeClaimed puts an id from the account page's list of browsers into a cookie.
+func TestListedBrowserCannotBeClaimed(t *testing.T) {
+	t.Parallel()
+	o, alice, _ := setup(t)
+	passkey := o.endorsedPasskey(alice)
+	o.visitWithCard(alice).submit("lost").submit("sign-out")
+	owner, thief := o.visitWithPasskey(passkey), newTab()
+	id := otherBrowser(o.visitWithCard(alice))
+	thief.Jar.SetCookies(testkit.Must(url.Parse(o.cfg.Issuer)),
+		[]*http.Cookie{{Name: o.siteCookie(lastCookie), Value: id, Path: "/"}})
+	thief.show(thief.PostForm(o.cfg.Issuer+accountPath+"/sign-out", nil))
+	owner.open(o.cfg.Issuer+accountPath).shows(t, http.StatusOK, `id="account"`)
+}

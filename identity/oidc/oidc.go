@@ -165,7 +165,7 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if p.protocol, err = newProtocol(p); err != nil {
 		return nil, err
 	}
-	cfg.Persons.OnSuspension(p.announceSuspension)
+	cfg.Persons.OnSignOut(p.announceSignOut)
 	p.mux = p.routes()
 	p.handler = http.MaxBytesHandler(p.mux, maxBody)
 	return p, nil

@@ -269,6 +269,9 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 				continue
 			}
 			st.complete(tx)
+			for _, id := range st.dropped {
+				s.signOut(tx, st.old.DID, id)
+			}
 			if s.changeGroups(tx, st.old.DID, st.AddGroups, st.RemoveGroups) {
 				st.result.Existing = false
 			}

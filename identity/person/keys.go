@@ -120,10 +120,21 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	if err != nil {
 		return nil, err
 	}
-	return s.removeKey(ctx, p, keyID)
+	return s.removeKeyAndSignOut(ctx, p, keyID)
 }
 
-// removeKey is RemoveKey for this version of a person.
+// removeKeyAndSignOut is RemoveKey for this version of a person.
+func (s *Service) removeKeyAndSignOut(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
+	if p, err = s.removeKey(ctx, p, keyID); err != nil {
+		return nil, err
+	}
+	return p, store.Transact(context.WithoutCancel(ctx), s.cfg.DB, func(tx *store.Tx) error {
+		s.signOut(tx, p.DID, keyID)
+		return tx.Err()
+	})
+}
+
+// removeKey removes a key from this version of a person, and tells no app.
 func (s *Service) removeKey(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
 	if p.Key(keyID) == nil {
 		return nil, reason.New(reason.UnknownPersonKey, "")

@@ -96,7 +96,7 @@ func (s *Service) RemoveDueKeys(ctx context.Context) error {
 				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`, did, now.UnixMilli())
 				break
 			}
-			p, err = s.removeKey(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+			p, err = s.removeKeyAndSignOut(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
 		}
 		failed = cmp.Or(failed, err)
 	}

@@ -269,7 +269,7 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 		gone := entry.Operator != s.cfg.Ledger.Operator()
 		notice, err := s.departureNotice(ctx, d.did)
 		if err == nil {
-			err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return settle(ctx, tx, d, gone, notice) })
+			err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.settle(ctx, tx, d, gone, notice) })
 		}
 		if err == nil && gone {
 			err = store.Scrub(ctx, s.cfg.DB)
@@ -282,12 +282,15 @@ func (s *Service) settleDepartures(ctx context.Context) error {
 }
 
 // settle ends a departure. If the person is not gone, a change of their record has cancelled the release.
-func settle(ctx context.Context, tx *store.Tx, d departure, gone bool, notice func(*store.Tx)) ([]withdrawal, error) {
+func (s *Service) settle(
+	ctx context.Context, tx *store.Tx, d departure, gone bool, notice func(*store.Tx),
+) ([]withdrawal, error) {
 	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
 	if err != nil || !first || !gone {
 		return nil, err
 	}
 	notice(tx)
+	s.signOut(tx, d.did, "")
 	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
 	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons WHERE did = $1 AND phone IS NOT NULL
 		ON CONFLICT (phone) DO UPDATE SET did = excluded.did, holder = '', recipient = '', expires = 0, signature = NULL

@@ -66,7 +66,7 @@ type Service struct {
 	reads    *store.Statements // for the queries of every login
 	flushing sync.Mutex        // held while withdrawals are sent
 
-	signOut atomic.Pointer[func(*store.Tx, string)] // see OnSuspension
+	onSignOut atomic.Pointer[SignOut]
 }
 
 // New returns a service. The caller should also start Run.

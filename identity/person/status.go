@@ -17,14 +17,22 @@ func (s *Service) Suspend(ctx context.Context, did string) error {
 	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.signOutAndSuspend(ctx, tx, did) })
 }
 
-// OnSuspension sets the function that tells a person's apps of a suspension. It runs in the suspension's transaction,
-// before the person's logins are deleted.
-func (s *Service) OnSuspension(signOut func(tx *store.Tx, did string)) { s.signOut.Store(&signOut) }
+// A SignOut tells a person's apps that their logins with a key have ended, or all logins if keyID is empty. The
+// transaction still has those logins.
+type SignOut func(tx *store.Tx, did, keyID string)
+
+// OnSignOut sets the function that runs after a suspension, a porting, or the end of a key. It does not run when
+// RemoveOwnKey removes a key at once, because that method's caller ends the sessions itself.
+func (s *Service) OnSignOut(f SignOut) { s.onSignOut.Store(&f) }
+
+func (s *Service) signOut(tx *store.Tx, did, keyID string) {
+	if f := s.onSignOut.Load(); f != nil {
+		(*f)(tx, did, keyID)
+	}
+}
 
 func (s *Service) signOutAndSuspend(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
-	if signOut := s.signOut.Load(); signOut != nil {
-		(*signOut)(tx, did)
-	}
+	s.signOut(tx, did, "")
 	return suspend(ctx, tx, did, false)
 }
 
