@@ -214,7 +214,7 @@ func (s *State) essential(tx *ledger.Parsed, body []byte) bool {
 	case ledger.OpRelay:
 		m, _ := s.registry.newestSet().ByBlockKey(tx.Tx.Signers[0])
 		return m != nil
-	case ledger.OpPublish:
+	case ledger.OpPublish, ledger.OpRekey: // Two stolen devices must not keep the others from replacing their keys.
 		return len(tx.Bodies) <= maxSelfSigned
 	case ledger.OpCrashStatement:
 		return true

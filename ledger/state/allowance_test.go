@@ -176,6 +176,24 @@ func TestLineKeyKeepsItsReserveWhenTheAccountIsUsedUp(t *testing.T) {
 	}
 }
 
+// TestStolenDevicesCannotStopARekey uses up the account that a vendor's devices share.
+func TestStolenDevicesCannotStopARekey(t *testing.T) {
+	x, ca := startWithCA(t)
+	const device = "device/ACME-1"
+	rekey := x.byChain(x.issueNextKey(ca, "acme-ca", nil), ca)
+	forged := *rekey
+	forged.Proof = make([]byte, len(rekey.Proof))
+	expect(t, x.step(&forged, "ACME-1", device), reason.PossessionProof)
+	shared, _, _, _ := x.lineAccount()
+	x.setCount(shared, 1<<50)
+	if x.ordered(x.tx([][]byte{x.body(&forged, "ACME-1")}, device))[0] {
+		t.Error("a rekey without effect got a log entry beyond the allowance")
+	}
+	if !x.ordered(x.tx([][]byte{x.body(rekey, "ACME-1")}, device))[0] {
+		t.Error("the rekey was refused")
+	}
+}
+
 // TestAuditorFindsATransactionBeyondTheAllowance lets a quorum execute a block as if the account had room.
 func TestAuditorFindsATransactionBeyondTheAllowance(t *testing.T) {
 	x := start(t, 1, plenty, nil)
