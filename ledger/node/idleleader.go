@@ -41,6 +41,7 @@ type overdue struct {
 // idleWatch measures for how long the leader has ordered nothing although a transaction waits. It is safe for
 // concurrent use.
 type idleWatch struct {
+	self  string // this member's name
 	round time.Duration
 
 	mu       sync.Mutex
@@ -60,10 +61,12 @@ type leadership struct {
 }
 
 // note keeps x and reports true, unless it has a transaction from that member already or x would expire too soon.
+// A leader also keeps one that expires soon, because the others began to wait earlier and can still depose it.
 func (w *idleWatch) note(x overdue, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.watching || w.by[x.from] != nil || x.tx.Tx.Expires.Time().Sub(now) <= idleRounds*w.round-x.waited {
+	tooSoon := w.leader != w.self && x.tx.Tx.Expires.Time().Sub(now) <= idleRounds*w.round-x.waited
+	if !w.watching || w.by[x.from] != nil || tooSoon {
 		return false
 	}
 	w.by[x.from] = &x

@@ -57,3 +57,18 @@ func TestIdleWatch(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderTakesWhatCouldDeposeIt reports a transaction to a follower, with a lifetime that just outlasts its wait.
+// The leader hears of it a round later, and must still take it.
+func TestLeaderTakesWhatCouldDeposeIt(t *testing.T) {
+	const round = 2 * time.Second
+	now := time.Unix(1000, 0)
+	expires := ledger.MillisOf(now.Add((idleRounds-1)*round + time.Second))
+	x := overdue{from: "c", tx: &ledger.Parsed{Envelope: &ledger.Envelope{Tx: ledger.Tx{Expires: expires}}}, waited: round}
+	for self, at := range map[string]time.Time{"follower": now, "leader": now.Add(round)} {
+		w := &idleWatch{self: self, round: round}
+		if w.tick(at, leadership{leader: "leader"}); !w.note(x, at) {
+			t.Errorf("the %s ignores the transaction", self)
+		}
+	}
+}

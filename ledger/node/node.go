@@ -263,7 +263,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
 		pq: newPostQuantum(), broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
-	n.turns, n.idle.round = newTurns(), cfg.Withheld/roundsPerWithheld
+	n.turns, n.idle.self, n.idle.round = newTurns(), cfg.Member, cfg.Withheld/roundsPerWithheld
 	n.led.Store(new(leaderTime))
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.following, n.unfollow = context.WithCancel(n.running)
