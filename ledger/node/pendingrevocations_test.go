@@ -71,6 +71,30 @@ func TestPendingRevocationsAreBounded(t *testing.T) {
 	}
 }
 
+// TestPendingRevocationsFitInFewBlocks checks that small revocations cannot queue for longer than large ones by
+// declaring much weight. The members would blame the leader for the wait.
+func TestPendingRevocationsFitInFewBlocks(t *testing.T) {
+	var h pendingRevocations
+	var weight uint64
+	for i := range maxPending {
+		x := &pendingRevocation{id: ledger.Hash{byte(i), byte(i >> 8)}, raw: make([]byte, 300),
+			weight: ledger.MaxWeight, shares: []ledger.Hash{{1}}}
+		if _, err := h.take(x); err == nil {
+			weight += x.weight
+		}
+	}
+	const most = maxPendingBytes / pendingShares / ledger.MaxBlock
+	if blocks := weight / ledger.MaxBlockWeight; blocks == 0 || blocks > most {
+		t.Errorf("one key's pending revocations fill %d blocks, want 1 to %d", blocks, most)
+	}
+	for _, id := range h.transactions() {
+		h.remove(id)
+	}
+	if h.bytes != 0 {
+		t.Errorf("%d bytes remain without a pending revocation", h.bytes)
+	}
+}
+
 // TestPendingRevocationsPerKey checks that one key can use only a quarter of each limit, whichever keys sign with it,
 // and that removing one of its revocations makes room.
 func TestPendingRevocationsPerKey(t *testing.T) {

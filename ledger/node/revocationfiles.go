@@ -124,7 +124,9 @@ func (n *Node) loadRevocation(name string, st *state.State) error {
 	if err != nil {
 		return err
 	}
-	x := &pendingRevocation{id: tx.ID, raw: h.Tx, shares: shares, indexes: h.Indexes(), bulk: h.BulkRevocations, since: h.Since.Time(), ready: h.Since.Time(), expires: tx.Tx.Expires, visible: true, restored: true}
+	x := &pendingRevocation{id: tx.ID, raw: h.Tx, weight: tx.Weight(), shares: shares, indexes: h.Indexes(),
+		bulk: h.BulkRevocations, since: h.Since.Time(), ready: h.Since.Time(), expires: tx.Tx.Expires,
+		visible: true, restored: true}
 	over := x.expired(n.cfg.Now())
 	if decided == nil && over {
 		n.logAbandoned(x.id, reason.New(reason.Expired, "while this node was stopped"))

@@ -37,6 +37,7 @@ type pendingRevocations struct {
 type pendingRevocation struct {
 	id        ledger.Hash
 	raw       []byte
+	weight    uint64        // the transaction's signature weight
 	shares    []ledger.Hash // keys and organisations whose capacity it uses; see sharesOf
 	indexes   []uint64      // log indexes that it revokes individually
 	bulk      []ledger.BulkRevocation
@@ -53,6 +54,12 @@ type pendingRevocation struct {
 	blocked bool                     // the ledger would refuse it now, but perhaps not later
 }
 
+// size returns the bytes that x counts for. Weight counts as the bytes that take the same share of a block. Small
+// revocations could otherwise claim a block each, and queue for so long that the members depose an honest leader.
+func (x *pendingRevocation) size() int {
+	return max(len(x.raw), int(x.weight)*ledger.MaxBlock/ledger.MaxBlockWeight)
+}
+
 // pendingBulkRevocation is a pending bulk revocation of everything that a target published at or after the log index
 // from. It also covers what the target publishes while the revocation is pending.
 type pendingBulkRevocation struct {
@@ -65,7 +72,7 @@ type load struct{ count, bytes, indexes int }
 
 // with returns l with x added the given number of times, which may be negative.
 func (l load) with(x *pendingRevocation, times int) load {
-	return load{l.count + times, l.bytes + times*len(x.raw), l.indexes + times*len(x.indexes)}
+	return load{l.count + times, l.bytes + times*x.size(), l.indexes + times*len(x.indexes)}
 }
 
 // fair reports whether l is within the share of one key or organisation.
@@ -218,8 +225,8 @@ func (n *Node) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte)
 			return err
 		}
 		now := n.cfg.Now()
-		x := &pendingRevocation{id: tx.ID, raw: raw, shares: shares, indexes: indexes, bulk: bulk, since: now,
-			ready: now, expires: tx.Tx.Expires, submitted: now, sent: now, led: n.led.Load().total}
+		x := &pendingRevocation{id: tx.ID, raw: raw, weight: tx.Weight(), shares: shares, indexes: indexes, bulk: bulk,
+			since: now, ready: now, expires: tx.Tx.Expires, submitted: now, sent: now, led: n.led.Load().total}
 		pending, err = n.revocations.take(x)
 		return err
 	})
@@ -275,7 +282,7 @@ func (h *pendingRevocations) take(x *pendingRevocation) (*pendingRevocation, err
 	if h.of[x.id] != nil {
 		return nil, nil
 	}
-	if len(h.of) >= maxPending || h.bytes+len(x.raw) > maxPendingBytes || len(h.byIndex)+len(x.indexes) > maxPendingIndexes {
+	if len(h.of) >= maxPending || h.bytes+x.size() > maxPendingBytes || len(h.byIndex)+len(x.indexes) > maxPendingIndexes {
 		return nil, fmt.Errorf("%w: too many revocations are pending", ledger.ErrBusy)
 	}
 	for _, who := range x.shares {
@@ -301,7 +308,7 @@ func (h *pendingRevocations) add(x *pendingRevocation) {
 		h.of, h.byIndex, h.bulk, h.by = map[ledger.Hash]*pendingRevocation{}, map[uint64][]*pendingRevocation{}, map[string][]pendingBulkRevocation{}, map[ledger.Hash]load{}
 	}
 	h.of[x.id] = x
-	h.bytes += len(x.raw)
+	h.bytes += x.size()
 	for _, who := range x.shares {
 		h.by[who] = h.by[who].with(x, 1)
 	}
@@ -343,7 +350,7 @@ func (h *pendingRevocations) remove(id ledger.Hash) bool {
 		return false
 	}
 	delete(h.of, id)
-	h.bytes -= len(x.raw)
+	h.bytes -= x.size()
 	for _, who := range x.shares {
 		if h.by[who] = h.by[who].with(x, -1); h.by[who].count == 0 {
 			delete(h.by, who)
