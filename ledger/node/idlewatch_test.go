@@ -64,7 +64,8 @@ func TestLeaderTakesWhatCouldDeposeIt(t *testing.T) {
 	const round = 2 * time.Second
 	now := time.Unix(1000, 0)
 	expires := ledger.MillisOf(now.Add((idleRounds-1)*round + time.Second))
-	x := overdue{from: "c", tx: &ledger.Parsed{Envelope: &ledger.Envelope{Tx: ledger.Tx{Expires: expires}}}, waited: round}
+	tx := &ledger.Parsed{Envelope: &ledger.Envelope{Tx: ledger.Tx{Expires: expires}}}
+	x := overdue{from: "c", tx: tx, waited: round}
 	for self, at := range map[string]time.Time{"follower": now, "leader": now.Add(round)} {
 		w := &idleWatch{self: self, round: round}
 		if w.tick(at, leadership{leader: "leader"}); !w.note(x, at) {

@@ -282,7 +282,8 @@ func (h *pendingRevocations) take(x *pendingRevocation) (*pendingRevocation, err
 	if h.of[x.id] != nil {
 		return nil, nil
 	}
-	if len(h.of) >= maxPending || h.bytes+x.size() > maxPendingBytes || len(h.byIndex)+len(x.indexes) > maxPendingIndexes {
+	if len(h.of) >= maxPending || h.bytes+x.size() > maxPendingBytes ||
+		len(h.byIndex)+len(x.indexes) > maxPendingIndexes {
 		return nil, fmt.Errorf("%w: too many revocations are pending", ledger.ErrBusy)
 	}
 	for _, who := range x.shares {
