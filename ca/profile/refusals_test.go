@@ -399,6 +399,7 @@ func TestRefusals(t *testing.T) {
 			seen[id] = true
 		}
 	}
+	covered[reason.UnreadableByTLS] = true // Only clients give this reason, and package ca tests it.
 	for _, r := range reason.All() {
 		if r.Code >= 100 && r.Code < 200 && !covered[r.Code] {
 			t.Errorf("no case for %d %s", r.Code, r.Slug)

@@ -20,8 +20,8 @@ func newBenchHostile() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "hostile [--members 4] [--samples 100] [--json]",
 		Short: "Latency of an honest publication and revocation during each kind of attack",
-		Long: `Run a temporary consortium on this machine. One vendor publishes single certificates and revokes them, each over a
-new connection, while another party loads every member:
+		Long: `Run a temporary consortium on this machine. One vendor publishes single certificates and revokes them,
+each over a new connection, while another party loads every member:
 
   honest load        another vendor publishes full batches as fast as the ledger takes them
   anonymous flood    60 requests at a time, with large operations and a key that nobody knows

@@ -71,7 +71,8 @@ func (b *hostileBench) prepareRival() (err error) {
 // rivalCertificates returns a CA's certificate and one that it has issued to a device.
 func rivalCertificates(key crypto.Signer) (root, leaf []byte, err error) {
 	now := time.Now().Add(-time.Minute)
-	parent := &x509.Certificate{Subject: pkix.Name{CommonName: "Bolt CA"}, NotBefore: now, NotAfter: now.AddDate(2, 0, 0),
+	parent := &x509.Certificate{Subject: pkix.Name{CommonName: "Bolt CA"},
+		NotBefore: now, NotAfter: now.AddDate(2, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, SubjectKeyId: []byte{1}}
 	if root, err = x509.CreateCertificate(rand.Reader, parent, parent, key.Public(), key); err != nil {
 		return nil, nil, err
@@ -159,8 +160,9 @@ func (b *hostileBench) publishBatches(ctx context.Context, worker int, requests 
 			if err != nil {
 				return nil, err
 			}
-			der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: r.profile, Key: key, Rand: rand.Reader, SkipVerify: true,
-				Serial: fmt.Sprint("BOLT-", r.serial.Add(1)), NotBefore: b.begun.Truncate(time.Second)})
+			der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: r.profile, Key: key, Rand: rand.Reader,
+				SkipVerify: true, Serial: fmt.Sprint("BOLT-", r.serial.Add(1)),
+				NotBefore: b.begun.Truncate(time.Second)})
 			if err != nil {
 				return nil, err
 			}
