@@ -165,8 +165,9 @@ func (f *File) Items() iter.Seq2[Item, error] {
 }
 
 // Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it holds
-// the whole batch in memory. The transactions hold back every device with a repeated key.
-func (f *File) Transactions(ctx context.Context, c *client.Client) (transactions [][][]byte, err error) {
+// the whole batch in memory. The transactions hold back every device with a repeated key or an unreadable
+// certificate, and held receives the results of those.
+func (f *File) Transactions(ctx context.Context, c *client.Client, held Sink) (transactions [][][]byte, err error) {
 	repeated, err := f.repeatedKeys(ctx, c, keysPerPass)
 	if err != nil {
 		return nil, err
@@ -177,10 +178,14 @@ func (f *File) Transactions(ctx context.Context, c *client.Client) (transactions
 			return nil, err
 		}
 		m, bodies := f.manifest(s), [][]byte{nil}
-		for i := range f.heldBack(s, repeated[p.first:]) {
-			m.Hold(1 + i)
-		}
-		for _, it := range s.Items {
+		refusals := f.heldBack(s, repeated[p.first:])
+		for i, it := range s.Items {
+			if result, refused := refusals[i]; refused {
+				m.Hold(1 + i)
+				if err := held(result); err != nil {
+					return nil, err
+				}
+			}
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID(), Attested: s.Attested}))
 		}
 		bodies[0] = ledger.EncodeBody(ledger.OpBatch, m)

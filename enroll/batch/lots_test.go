@@ -78,7 +78,8 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 	if _, err := x.Net.Client.DeviceOf(t.Context(), held.DER); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("the first board with a repeated key: %v", err)
 	}
-	if _, m, _ := ledger.ParseBody(testkit.Must(f.Transactions(t.Context(), x.Net.Client))[1][0]); !m.(*ledger.Manifest).Holds(1) || m.(*ledger.Manifest).Holds(2) {
+	offer := testkit.Must(f.Transactions(t.Context(), x.Net.Client, func(Result) error { return nil }))
+	if _, m, _ := ledger.ParseBody(offer[1][0]); !m.(*ledger.Manifest).Holds(1) || m.(*ledger.Manifest).Holds(2) {
 		t.Errorf("an offer of the batch has the manifest %+v", m)
 	}
 

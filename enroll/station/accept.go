@@ -65,6 +65,9 @@ func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
 		if der, err = s.issuer.Issue(d.csr, d.serial, s.Now()); err != nil {
 			return Answer{}, err
 		}
+		if refusal := ca.CheckReadable(der); refusal != nil && !s.cfg.AllowUnreadable {
+			return Answer{}, refusal
+		}
 		issuer, issuerID = s.issuer.CA().Raw, s.issuerID
 	}
 	stored, err := s.writer.Exec(ctx, `INSERT INTO certificates (serial, key, der, issuer, profile, client, accepted)

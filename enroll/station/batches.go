@@ -181,6 +181,7 @@ func (s *Station) upload(ctx context.Context, id string) error {
 		_, err := s.writer.Exec(ctx, `UPDATE batches SET state = 'stale' WHERE id = $1`, id)
 		return err
 	}
+	f.AllowUnreadable = true // The devices have their certificates already, so accept has made that decision.
 	var results []batch.Result
 	submitter := batch.Submitter{Client: c, Uploader: s.line.LineKey, Now: s.Now}
 	_, err = submitter.Submit(ctx, f, s.batchPath(id, ".receipts"), func(r batch.Result) error {

@@ -37,6 +37,10 @@ type Config struct {
 	BatchAge     string   `json:"batch_age,omitempty"` // such as "5m"
 	KeepDays     int      `json:"keep_days,omitempty"`
 
+	// AllowUnreadable lets the station issue certificates that Go's TLS cannot read (see ca.CheckReadable). The command
+	// sets it from a flag.
+	AllowUnreadable bool `json:"-"`
+
 	profile  *profile.Profile
 	batchAge time.Duration
 }

@@ -90,11 +90,14 @@ func (f *factory) start() {
 }
 
 // newCA puts a new CA into the configuration, and returns its registration.
-func (f *factory) newCA(name string) ledger.CA {
+func (f *factory) newCA(name string) ledger.CA { return f.newCAWithSubject(name, nil) }
+
+// newCAWithSubject is like newCA. A subject in DER replaces the common name.
+func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 	f.cfg.CA, f.cfg.CAKey = f.cfg.Path(name+".pem"), f.cfg.Path(name+".key")
 	key := testkit.Must(keystore.Create(f.cfg.CAKey, profile.P256))
 	t := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(5, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, RawSubject: subject}
 	der := testkit.Must(x509.CreateCertificate(rand.Reader, t, t, key.Public(), key))
 	testkit.Must(0, ca.WriteCertificate(f.cfg.CA, der))
 	signer, _, _ := input.SignerOf(key, nil)
@@ -213,6 +216,24 @@ func named(serial string, in Request) Request {
 }
 
 func derOf(a Answer) []byte { return testkit.Must(ca.DecodeCertificate([]byte(a.Certificate))) }
+
+// TestUnreadableCAName checks that no device gets a certificate that the station then refuses to upload.
+func TestUnreadableCAName(t *testing.T) {
+	f := newFactory(t)
+	// The common name is a PrintableString with an underscore.
+	f.register(f.newCAWithSubject("odd", []byte("\x30\x0e\x31\x0c\x30\x0a\x06\x03\x55\x04\x03\x13\x03a_b")))
+	f.start()
+	f.send(csr("ACME-1", newKey()), reason.UnreadableByTLS)
+
+	f.cfg.AllowUnreadable = true
+	f.start()
+	f.send(csr("ACME-1", newKey()), reason.Accepted)
+
+	f.cfg.AllowUnreadable = false
+	f.start()
+	f.online.Store(true)
+	f.await("ACME-1", "published")
+}
 
 // TestOffline starts a station without a ledger, and checks that it publishes everything once the link is back.
 func TestOffline(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/durable"
@@ -19,6 +20,7 @@ func newRekey() *cobra.Command {
 	v := lifecycle{effect: "This replaces the key of this device, and revokes the certificates of the old key"}
 	var p possession
 	var next, prof, issuer string
+	var allowUnreadable bool
 	cmd := &cobra.Command{
 		Use:   "rekey --node URL --policy FILE --new-cert CERT --signer KEY... (--new-key KEY | --challenge FILE | --proof FILE) [--evidence FILE] [--ca CACERT] CERT",
 		Short: "Replace a device's key",
@@ -42,14 +44,32 @@ With --ca, a registered CA of the owner issued the new certificate and endorses 
 	cmd.Flags().StringVar(&next, "new-cert", "", "file with the certificate for the new key")
 	cmd.Flags().StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the new certificate")
 	cmd.Flags().StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
+	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
 	cli.Require(cmd, "new-cert")
 	return v.command(cmd, func(ctx context.Context, files []string) error {
 		as, err := input.ProfileNamed(prof)
 		if err != nil {
 			return err
 		}
+		if !allowUnreadable {
+			if err := checkReadableFile(next); err != nil {
+				return err
+			}
+		}
 		return v.rekey(ctx, files[0], next, issuer, uint64(as.ID), &p)
 	})
+}
+
+// checkReadableFile refuses a certificate that Go's TLS cannot read. A rekey would leave the device with no other one.
+func checkReadableFile(path string) error {
+	der, err := input.ReadCertificate(path)
+	if err != nil {
+		return err
+	}
+	if refusal := ca.CheckReadable(der); refusal != nil {
+		return fmt.Errorf("%s: %w", path, refusal)
+	}
+	return nil
 }
 
 func (v *lifecycle) rekey(ctx context.Context, old, next, issuer string, as uint64, p *possession) error {

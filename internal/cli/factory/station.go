@@ -24,7 +24,10 @@ accepts a self-issued certificate. It answers at once, also while no node is rea
 age, uploads them when it can, and keeps the receipts. See docs/guides/factory/station.md.`,
 		Example: "  quorate batch station --config station.json",
 	}
+	var allowUnreadable bool
+	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
 	cli.RunDaemon(cmd, station.ReadConfig, func(cmd *cobra.Command, cfg *station.Config) error {
+		cfg.AllowUnreadable = allowUnreadable
 		s, err := station.Start(cfg, daemon.Options{Log: cfg.Logger(cmd.ErrOrStderr())})
 		if err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/cli/signing"
 	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // submitting holds the flags of "batch submit".
@@ -82,7 +83,11 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 		return err
 	}
 	f.AllowUnreadable = s.allowUnreadable
-	transactions, err := f.Transactions(cmd.Context(), session.Client)
+	transactions, err := f.Transactions(cmd.Context(), session.Client, func(held batch.Result) error {
+		cli.PrintLine(cmd.ErrOrStderr(), "quorate: the offer holds back %s: %s (%d): %s (%s)",
+			held.Serial, held.Code, held.Code, reason.Of(held.Code).Sentence, held.Detail)
+		return nil
+	})
 	if err != nil {
 		return err
 	}
