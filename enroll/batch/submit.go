@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -78,6 +79,8 @@ type upload struct {
 	owner    ledger.OrgID
 	repeated []bool // for each item, whether another device has its key
 
+	quotaUsedUp atomic.Bool // the ledger has refused an item of this run because of a quota
+
 	// These are the results of File.Contents if the batch is an approved rework.
 	root  ledger.Hash
 	paths [][]ledger.Hash
@@ -119,7 +122,7 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 	if err != nil {
 		return nil, err
 	}
-	outcomes, results, err := u.send(ctx, p, part, (*client.Publisher).Publish)
+	outcomes, results, err := u.send(ctx, p, part, u.publish)
 	if err != nil {
 		return nil, err
 	}
@@ -134,6 +137,25 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 		}
 	}
 	return done, done.pack(receipts)
+}
+
+// publish is a sendFunc that publishes. Each refused item costs a part of the organisation's allowance, and a batch may
+// be many times larger than the daily quota. So once a quota is used up, publish starts with a dry run, which is free.
+// It submits the items only if that accepts one of them.
+func (u *upload) publish(p *client.Publisher, ctx context.Context, channel ledger.Hash,
+	items []client.Item) ([]client.Outcome, error) {
+	if u.quotaUsedUp.Load() {
+		tried, err := p.Try(ctx, channel, items)
+		needed := func(o client.Outcome) bool { return o.Code == reason.Accepted || o.Err != nil }
+		if err == nil && !slices.ContainsFunc(tried, needed) {
+			return tried, nil
+		}
+	}
+	outcomes, err := p.Publish(ctx, channel, items)
+	if slices.ContainsFunc(outcomes, func(o client.Outcome) bool { return overQuota(o.Code) }) {
+		u.quotaUsedUp.Store(true)
+	}
+	return outcomes, err
 }
 
 // DryRun reports what Submit would do, and changes nothing. A node validates each slice on its own, so DryRun adds the
@@ -199,7 +221,7 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 	return out, nil
 }
 
-// A sendFunc is client.Publisher's method Publish or Try.
+// A sendFunc works like client.Publisher's method Publish or Try.
 type sendFunc func(*client.Publisher, context.Context, ledger.Hash, []client.Item) ([]client.Outcome, error)
 
 // send sends a slice under its manifest. The manifest holds back the items of File.heldBack, and those that replace a

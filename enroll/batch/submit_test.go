@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"fmt"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -126,6 +127,42 @@ func TestDryRunCountsTheWholeBatch(t *testing.T) {
 	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-3"+quota, "ACME-4"+quota)
 	if len(short) != 2 || short[1].Missing() != 2 {
 		t.Errorf("shortfalls: %v", short)
+	}
+}
+
+// TestRestOfBatchStaysOffTheLog checks that the items beyond a quota do not use up the organisation's allowance.
+func TestRestOfBatchStaysOffTheLog(t *testing.T) {
+	t.Parallel()
+	x := newFactory(t)
+	line, small := x.registration(t), signedBy(newKey())
+	line.SPKI, line.Alg, line.QuotaDay = small.SPKI, small.LineKey.Alg(), 1
+	line.Possession = testkit.Must(small.LineKey.SignCOSE(ledger.PossessionMessage(line.Owner, line.SPKI)))
+	x.administer(t, ledger.OpLineKey, line)
+	var got tally
+	testkit.Must(x.Submit(t.Context(), open(encode(t, small, items("ACME-0"))), x.receipts+"0", got.add))
+	got.expect(t, "ACME-0 accepted")
+
+	const beyond = 10 * inFlight
+	var parts [][]Item
+	var want []string
+	for i := range beyond {
+		serial := fmt.Sprintf("ACME-%d", 100+i)
+		parts, want = append(parts, items(serial)), append(want, serial+" "+reason.QuotaDay.String())
+	}
+	parts = append(parts, []Item{{Serial: "ACME-1", DER: x.Publish(t, "ACME-1").DER}})
+	size := func() uint64 {
+		_, head, err := x.Net.Client.Checkpoint(t.Context())
+		testkit.Check(t, err)
+		return head.Size
+	}
+	before := size()
+	short := testkit.Must(x.Submit(t.Context(), open(encode(t, small, parts...)), x.receipts, got.add))
+	got.expect(t, append(want, "ACME-1 already-published")...)
+	if len(short) != 1 || short[0].Missing() != beyond {
+		t.Errorf("shortfalls: %v", short)
+	}
+	if added := size() - before; added >= beyond {
+		t.Errorf("%d refused slices added %d log entries", beyond, added)
 	}
 }
 
