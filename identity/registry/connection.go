@@ -20,6 +20,10 @@ import (
 // DefaultMaxAge is the default of Config.MaxAge.
 const DefaultMaxAge = 15 * time.Minute
 
+// callTimeout limits how long a write waits for a ledger that is busy, or that refuses it for lack of allowance. It is
+// shorter than the minute that the service's clients wait, so that they learn the cause.
+const callTimeout = 50 * time.Second
+
 // maxCached bounds the records that a Connection remembers until the next block.
 const maxCached = 1024
 
@@ -173,7 +177,9 @@ func (c *Connection) Call(ctx context.Context, calls ...Call) ([]error, error) {
 			}
 			batch = append(batch, call)
 		}
-		results, err := caller.CallMany(ctx, batch)
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		results, err := caller.CallMany(limited, batch)
+		cancel()
 		if err != nil {
 			return nil, err
 		}
@@ -195,7 +201,9 @@ func (c *Connection) Appoint(ctx context.Context, appointments ...Appointment) (
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint,
 				ledger.Appoint{Contract: a.Contract, Organisation: c.cfg.OperatorID, Key: a.Key, Role: a.Role, Withdraw: a.Withdraw}))
 		}
-		result, err := c.cfg.Client.Operate(ctx, bodies, ledger.EachAlone, c.cfg.Now(), c.cfg.Signer)
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		result, err := c.cfg.Client.Operate(limited, bodies, ledger.EachAlone, c.cfg.Now(), c.cfg.Signer)
+		cancel()
 		if err != nil {
 			return nil, err
 		}
