@@ -173,7 +173,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 		b.Txs, work, weight = append(b.Txs, p), work+p.Tx.TotalWork(), weight+p.Weight()
 	}
 	if weight > MaxBlockWeight {
-		return nil, reason.New(reason.TooLarge, "the block's signature weight is %d, at most %d", weight, MaxBlockWeight)
+		return nil, reason.New(reason.TooLarge, "the block's weight is %d, at most %d", weight, MaxBlockWeight)
 	}
 	if work > contract.MaxBlockWork {
 		return nil, reason.New(reason.TooLarge, "the block declares %d units of work, at most %d", work, contract.MaxBlockWork)

@@ -309,7 +309,8 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens", o.Name)
 	}
 	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
-		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB, Profiles: []uint64{}}
+		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB,
+		Profiles: []uint64{}}
 	for _, r := range o.Roles {
 		bit, ok := ledger.RoleByName(r)
 		if !ok {

@@ -100,7 +100,8 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 			}
 			operations, size = operations+more, size+more*perOperation+len(items[n].Certificate)
 			weight += profile.CertificateWeight(items[n].Certificate)
-			if n > 0 && (operations > ledger.MaxOperations || size > ledger.MaxSubmission || weight > ledger.MaxWeight) {
+			full := operations > ledger.MaxOperations || size > ledger.MaxSubmission || weight > ledger.MaxWeight
+			if n > 0 && full {
 				break
 			}
 		}

@@ -216,7 +216,8 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 func describeOrganisation(o *ledger.Organisation, id ledger.OrgID) *Organisation {
 	out := &Organisation{ID: id.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), Admins: []string{},
 		AdminsNeeded: o.AdminM, Profiles: append([]uint64{}, o.Profiles...),
-		QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}
+		QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2,
+		AllowanceMiB: o.AllowanceMiB}
 	for _, spki := range o.AdminKeys {
 		out.Admins = append(out.Admins, keyID(spki))
 	}
