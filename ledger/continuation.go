@@ -63,8 +63,8 @@ type EntryPosition struct {
 	Cosigned  uint64 // the Unix time of that checkpoint
 }
 
-// Position returns the position of an entry that a receipt has proved at a log index, under a checkpoint. Only operations
-// and writes have a status, and so a block time.
+// Position returns the position of an entry that a receipt has proved at a log index, under a checkpoint. Only
+// operations and writes have a status, and so a block time.
 func (e *Entry) Position(index uint64, checkpoint *tlog.Verified) EntryPosition {
 	p := EntryPosition{Index: index, Log: checkpoint.Log(), Cosigned: checkpoint.Time}
 	switch {
@@ -85,7 +85,8 @@ type EpochPosition struct {
 
 // Covers checks that the epoch's status at an entry's log index is the status of that entry. It is the only rule that
 // joins a receipt and a status. The error has the code reason.ReceiptMismatch if the entry was lost. It has the code
-// reason.IndexNotCovered if the epoch may be lost, so that its status may be that of an earlier entry at the same index.
+// reason.IndexNotCovered if the epoch may be lost, so that its status may be that of an earlier entry at the same
+// index.
 func (p EpochPosition) Covers(entry EntryPosition) error {
 	switch {
 	case p.Continuations.Lost(entry.Index, entry.Log, entry.Cosigned):

@@ -12,8 +12,8 @@ import (
 // error results in internalError, and the client can then try another responder. A Source must never report a failure
 // as an unknown or Good status.
 type Source interface {
-	// Freshness returns the time that a quorum attested for this node's newest final checkpoint. For a quorum of q, that
-	// is the q-th latest time among its cosignatures. The zero time means that no checkpoint is final yet.
+	// Freshness returns the time that a quorum attested for this node's newest final checkpoint. For a quorum of q,
+	// that is the q-th latest time among its cosignatures. The zero time means that no checkpoint is final yet.
 	//
 	// The responder calls Freshness once per request, before any call of Status. Status must then read that checkpoint
 	// or a later one, so that no status is reported as fresher than it is.

@@ -32,7 +32,8 @@ func (p *Program) Title() string { return p.title }
 // where one applies.
 func Compile(text string) (*Program, error) {
 	if len(text) == 0 || len(text) > MaxText {
-		return nil, reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text), MaxText)
+		return nil, reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text),
+			MaxText)
 	}
 	c := newChecker()
 	rule, err := contract.LoadRule(text, c.file)

@@ -35,7 +35,8 @@ type Epoch struct {
 
 // statusOf returns all that the epoch itself contributes to the status of an entry.
 func (e *Epoch) statusOf(index uint64) *VerifiedStatus {
-	return &VerifiedStatus{LogIndex: index, Size: e.Size, AsOf: e.AsOf, MemberSet: e.MemberSet, position: new(e.position)}
+	return &VerifiedStatus{LogIndex: index, Size: e.Size, AsOf: e.AsOf, MemberSet: e.MemberSet,
+		position: new(e.position)}
 }
 
 // Fresh checks the age of the epoch, as [VerifiedStatus.Fresh] does for a status.

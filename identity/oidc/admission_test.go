@@ -88,7 +88,8 @@ func TestVisitorsAccountNamesNeedTrust(t *testing.T) {
 func TestHomeKeepsGroupsFromOtherOperators(t *testing.T) {
 	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
-	greedy := referral{RequestID: strings.Repeat("a", idLength), ClientID: shop.ID, Scopes: []string{"openid", "groups"}}
+	greedy := referral{RequestID: strings.Repeat("a", idLength), ClientID: shop.ID,
+		Scopes: []string{"openid", "groups"}}
 	sealed := testkit.Must(one.seal(typeReferral, "op-two", greedy))
 	newTab().open(two.cfg.Issuer+referralPath+"?request="+sealed).enter(bobNumber, "groups")
 	if offered := bob.request().Approval.Claims; len(offered) > 0 {

@@ -37,7 +37,8 @@ func CheckGroups(names ...string) error {
 
 // Groups returns the sorted groups of a subscriber. The list is empty, but not nil, if there are none.
 func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
-	names, err := store.Collect(ctx, s.reads, store.Single[string], `SELECT name FROM person_groups WHERE did = $1`, did)
+	names, err := store.Collect(ctx, s.reads, store.Single[string], `SELECT name FROM person_groups WHERE did = $1`,
+		did)
 	slices.Sort(names)
 	return append([]string{}, names...), store.Wrap("reading a person's groups", err)
 }

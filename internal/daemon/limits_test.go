@@ -93,7 +93,7 @@ func step() {
 func roundsFor(steps int) int { return steps / stepsInTurn / clientTurns / 5 }
 
 func TestCheapRequestsShareATurn(t *testing.T) {
-	u, _ := newLimiter(Limits{}, Limits{}).attribute(netip.MustParseAddr("192.0.2.1"), time.Now())
+	u := newLimiter(Limits{}, Limits{}).attribute(netip.MustParseAddr("192.0.2.1"), time.Now())
 	if u.takeTurn(); u.turnEnds.Load() == nil {
 		t.Fatal("the first request has started no turn")
 	}

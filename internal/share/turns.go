@@ -51,7 +51,9 @@ func NewTurns(total, each int) *Turns {
 }
 
 // Do waits for the client's turn, runs f and returns its error. It returns ctx.Err() if ctx ends before f starts.
+// The clients of one site share their turns.
 func (t *Turns) Do(ctx context.Context, client string, f func() error) error {
+	client = siteOf(client)
 	j := t.enqueue(client)
 	select {
 	case <-j.start:

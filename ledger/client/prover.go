@@ -40,7 +40,8 @@ func (p *prover) statusHistory(entry *wire.Proved, reported *wire.Course, pub *w
 	if err != nil {
 		return nil, err
 	}
-	s, err := verify.StatusOf(p.trust, []byte(reported.StatusProof), []byte(entry.Receipt), ledger.PublishedIn(entry.Entry))
+	s, err := verify.StatusOf(p.trust, []byte(reported.StatusProof), []byte(entry.Receipt),
+		ledger.PublishedIn(entry.Entry))
 	if err != nil {
 		return nil, err
 	}

@@ -141,15 +141,15 @@ func conclusive(err error) bool {
 
 // moreInformative returns the error with the higher errorRank, or the later one if they are equal. earlier may be nil.
 func moreInformative(earlier, later error) error {
-	if earlier != nil && serveMemberSets(earlier) > serveMemberSets(later) {
+	if earlier != nil && errorRank(earlier) > errorRank(later) {
 		return earlier
 	}
 	return later
 }
 
-// serveMemberSets ranks errors. From highest to lowest they are: a conclusive rejection, not found or pending, busy,
+// errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found or pending, busy,
 // any other reason code, no response, and an unknown channel.
-func serveMemberSets(err error) int {
+func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
 	case !ok:
 		return 1

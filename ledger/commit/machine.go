@@ -532,8 +532,8 @@ func (m *Machine) finalise(now ledger.Millis) []Output {
 	return nil
 }
 
-// backdatedDelay is how long a block waits for more cosignatures, if its quorum needs a backdated one. The honest members
-// can then form the quorum by themselves. The block still becomes final while one of them is down.
+// backdatedDelay is how long a block waits for more cosignatures, if its quorum needs a backdated one. The honest
+// members can then form the quorum by themselves. The block still becomes final while one of them is down.
 const backdatedDelay ledger.Millis = 500
 
 // holdBack reports whether a block must still wait for better cosignatures. The wait starts with the first call,

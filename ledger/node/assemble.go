@@ -126,7 +126,8 @@ func (n *Node) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, ord
 	if err != nil {
 		return nil, order.Ref{}, fmt.Errorf("signing height %d: %w", h.Height, err)
 	}
-	return ledger.EncodeBlock(signed, d.opening, in), order.Ref{Height: h.Height, Hash: signed.Hash(), View: d.view}, nil
+	return ledger.EncodeBlock(signed, d.opening, in), order.Ref{Height: h.Height, Hash: signed.Hash(), View: d.view},
+		nil
 }
 
 // signHeader signs h. It asks a key outside the process on the loop, so that a leader whose key hangs gives way.

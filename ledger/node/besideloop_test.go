@@ -97,7 +97,8 @@ func TestCostlyRequestsDelayNobodyElse(t *testing.T) {
 		Certificate: c.Device("OTHER-1", "other-cells.example", 0)})
 	for name, attack := range map[string]func(context.Context, *node.Node, uint64) error{
 		"submissions without a key": func(ctx context.Context, n *node.Node, nonce uint64) error {
-			_, err := n.Submit(ctx, c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, "nobody"))
+			_, err := n.Submit(ctx, c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body},
+				"nobody"))
 			if _, refused := reason.CodeOf(err); refused {
 				return nil
 			}

@@ -23,10 +23,12 @@ import (
 const (
 	pathOverdue = "/peer/1/overdue"
 
-	// The node offers an overdue transaction once per round, which is a fifth of Config.Withheld, and so 2 s by default.
+	// The node offers an overdue transaction once per round, which is a fifth of Config.Withheld, and so 2 s by
+	// default.
 	roundsPerWithheld = 5
-	// idleRounds is the round in which the leader is deposed. The rounds before it last longer than ledger.MaxTimeAhead,
-	// so a transaction that is valid here throughout is also valid by the leader's clock in one of them.
+	// idleRounds is the round in which the leader is deposed. The rounds before it last longer than
+	// ledger.MaxTimeAhead, so a transaction that is valid here throughout is also valid by the leader's clock in one of
+	// them.
 	idleRounds = 8
 )
 
