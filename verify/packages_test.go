@@ -133,7 +133,8 @@ func TestPackages(t *testing.T) {
 	vectors(t) // builds them before the subtests share them
 	t.Run("Python", func(t *testing.T) {
 		t.Parallel()
-		if exec.Command("/usr/bin/python3", "-c", "import cryptography, pip, setuptools, wheel").Run() != nil {
+		// Importing pip before setuptools fails.
+		if exec.Command("/usr/bin/python3", "-c", "import cryptography, setuptools, pip, wheel").Run() != nil {
 			testtier.Missing(t, "python3-cryptography, -pip, -setuptools or -wheel")
 		}
 		w := newWorkshop(t, "python")
