@@ -65,7 +65,7 @@ func loadModule(t *testing.T) *module {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := exec.Command("go", "list", "-export", "-deps", "-json", "./...")
+	list := exec.Command("go", "list", "-tags=e2e", "-export", "-deps", "-json", "./...")
 	list.Dir, list.Stderr = root, t.Output()
 	out, err := list.Output()
 	if err != nil {
