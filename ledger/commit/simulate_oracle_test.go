@@ -192,10 +192,7 @@ func (o *oracle) checkFresh(after ledger.Millis) {
 			continue
 		}
 		h := o.w.h.height[o.shown[m.id].size]
-		if o.w.h.handover(h) {
-			h = min(h+1, len(o.w.h.now)-1) // the old keys may be gone, so the next set renews the checkpoint
-		}
-		p := o.w.h.now[h]
+		p := o.w.h.next[h] // After a handover the old keys may be gone, so the next set renews the checkpoint.
 		var times []uint64
 		for _, v := range p.Witnesses {
 			if t, ok := o.shown[m.id].times[fmt.Sprintf("%s+%08x", v.Key.Name, v.Key.ID())]; ok {
