@@ -2,7 +2,7 @@
 
 DIST ?= dist
 PROGRAMS = quorate quorate-node quorate-gateway
-VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' internal/cli/version.go)
+VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' programs/cli/version.go)
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SBOM ?= go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
@@ -39,7 +39,7 @@ package: PKCS11 = 1
 package: STAGE = $(DIST)/stage
 package: $(PROGRAMS:%=$(DIST)/%)
 	rm -rf $(STAGE) && mkdir -p $(STAGE)/man
-	go run ./internal/gendocs man $(STAGE)/man && gzip -9n $(STAGE)/man/*
+	go run ./programs/gendocs man $(STAGE)/man && gzip -9n $(STAGE)/man/*
 	set -e; for shell in bash zsh fish; do $(DIST)/quorate completion $$shell >$(STAGE)/$$shell; done
 	gzip -9n <CHANGELOG.md >$(STAGE)/changelog.gz
 	ARCH=$$(go env GOARCH) VERSION=$(VERSION) BIN=$(DIST) STAGE=$(STAGE) \

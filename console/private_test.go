@@ -8,10 +8,10 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func TestBrowserSignsInToAPrivateChannel(t *testing.T) {
@@ -21,7 +21,7 @@ func TestBrowserSignsInToAPrivateChannel(t *testing.T) {
 	run(c, chromedp.Navigate(node+"/console/b2b/organisations"))
 	c.await("reader-credential")
 
-	c.open(testkit.Must(server.SignInLink(t.Context(), private.Client.HTTP(), node)))
+	c.open(testkit.Must(member.SignInLink(t.Context(), private.Client.HTTP(), node)))
 	if at := c.eval("location.href"); at != node+"/console/b2b/" {
 		t.Errorf("the browser is at %s", at)
 	}

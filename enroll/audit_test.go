@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/audittrail"
-	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
-	"github.com/quorate-pki/quorate/internal/store/servicedb"
-	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )

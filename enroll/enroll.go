@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 var (

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/enroll/foreign"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // independent reports whether a device's operator certificates ignore its identity certificates' status and dates. A

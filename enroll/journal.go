@@ -11,10 +11,10 @@ import (
 	"math/big"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/enroll/foreign"
-	"github.com/quorate-pki/quorate/internal/audittrail"
-	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )

@@ -3,8 +3,8 @@ package enroll
 import (
 	"testing"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 func TestZones(t *testing.T) {

@@ -3,9 +3,9 @@ package enroll
 import (
 	"context"
 
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // repairJournal compares the journal with a mirror that has just read the whole log. After a lost quorum, the log may lack

@@ -8,10 +8,10 @@ import (
 	"math/big"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/audittrail"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -18,10 +18,10 @@ import (
 	"github.com/pires/go-proxyproto/tlvparse"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/keystore"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // The TLVs of the PROXY protocol with a peer's vendor and serial. They are in the range for applications.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/client/mirror"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 func TestForeignDeviceNeedsARuleThatNamesItsOperator(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // hookName names the gateway's records in the mirror.

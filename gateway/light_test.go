@@ -18,19 +18,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/gateway"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/devnet"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 var acmeCells = gateway.Rule{Vendors: []string{"acme-cells"}}
@@ -166,7 +166,7 @@ func startPair(t *testing.T) (pair [2]*history) {
 	testkit.Check(t, filepath.WalkDir(dirs[1], func(name string, _ fs.DirEntry, _ error) error { return os.Chmod(name, 0o700) }))
 	for i, dir := range dirs {
 		members := testkit.Must(testkit.Must(devnet.Open(dir, bootstrap.QuietLog())).Start(context.Background(), "127.0.0.1:0"))
-		t.Cleanup(func() { testkit.Check(t, server.StopAll(members)) })
+		t.Cleanup(func() { testkit.Check(t, member.StopAll(members)) })
 		n := &devnettest.Net{Dir: dir, Policy: filepath.Join(dir, bootstrap.PolicyName), Nodes: []string{members[0].URL}}
 		n.Client = testkit.Must(client.New(client.Config{Nodes: n.Nodes, Policy: testkit.Must(input.ReadPolicy(n.Policy))}))
 		pair[i] = &history{Net: &operatorstest.Net{Net: n}, t: t}
@@ -410,8 +410,8 @@ func TestLightFollowsAReplica(t *testing.T) {
 	t.Parallel()
 	h := newHistory(t)
 	d, op := h.enrol("ACME-A", false)
-	file := testkit.Must(server.InitReplica(t.Context(), t.TempDir(), h.Nodes, h.Policy, "127.0.0.1:0"))
-	replica := testkit.Must(server.Start(t.Context(), testkit.Must(testkit.Must(server.ReadConfig(file)).MemberConfig())))
+	file := testkit.Must(member.InitReplica(t.Context(), t.TempDir(), h.Nodes, h.Policy, "127.0.0.1:0"))
+	replica := testkit.Must(member.Start(t.Context(), testkit.Must(testkit.Must(member.ReadConfig(file)).MemberConfig())))
 	t.Cleanup(func() { testkit.Check(t, replica.Stop()) })
 	g := start(t, h.config(gateway.Rule{Holders: []string{"op-one"}}, replica.URL))
 	g.wantEventually(t, op, "200")

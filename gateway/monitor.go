@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/reason"
 )
 

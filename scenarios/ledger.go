@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 )
 
 // Args are the arguments of a call or query, as contract.EncodeValue accepts them. A list is a []any or a []string.

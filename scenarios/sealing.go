@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 )
 
 // Sealing adds the flag --keys to a command, and returns an action that sets Session.Sealer before it calls run. Pass

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/trustpolicy"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 )
 
 // An Endpoint holds the flags and the settings of an adapter that serves HTTP.

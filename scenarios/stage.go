@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	"github.com/quorate-pki/quorate/reason"
 )
 

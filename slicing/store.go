@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/reason"
 )
 

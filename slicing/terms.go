@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/mirror"
 )
 
 // An Anchor is a CA that is trusted to issue the SEPP certificates of a PLMN.

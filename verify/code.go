@@ -3,7 +3,7 @@ package verify
 import "github.com/quorate-pki/quorate/reason"
 
 // CodeOf returns the reason code and its name, such as "revoked" or "stale", for an error from this package or from
-// verify/online. docs/reference/reasons.md lists the codes. Codes and names are stable, but error texts may change. ok
+// client/online. docs/reference/reasons.md lists the codes. Codes and names are stable, but error texts may change. ok
 // is false if err has no code, as with a network error.
 func CodeOf(err error) (code int, name string, ok bool) {
 	c, ok := reason.CodeOf(err)

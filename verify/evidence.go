@@ -20,7 +20,7 @@ type Evidence struct {
 	Pending bool
 }
 
-// A Source fetches the evidence for a DER certificate. Package verify/online has a Source that queries members by OCSP.
+// A Source fetches the evidence for a DER certificate. Package client/online has a Source that queries members by OCSP.
 // A Source must be safe for concurrent use. It need not be trusted, because the caller verifies the proofs that it
 // returns.
 type Source interface {

@@ -15,13 +15,13 @@ import (
 	formats "github.com/transparency-dev/formats/note"
 	"golang.org/x/mod/sumdb/note"
 
+	"github.com/quorate-pki/quorate/client/online"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
-	"github.com/quorate-pki/quorate/verify/online"
 )
 
 // postQuantumPrefix starts the names of the vectors that need ML-DSA, which the Python verifier lacks.

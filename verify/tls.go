@@ -39,7 +39,7 @@ type Peers struct {
 	// members or their keys change.
 	//
 	// In both cases, all peers are rejected once Policy has expired. Build a new configuration from the renewed policy
-	// file, as the example in verify/online does.
+	// file, as the example in client/online does.
 	Trust func(context.Context) tlog.NoteVerifier
 	// MaxAge is the maximum age of a status proof. It is required. A revoked peer that staples an old response is
 	// accepted for up to MaxAge after its revocation.

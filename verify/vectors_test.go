@@ -251,14 +251,14 @@ func TestVectors(t *testing.T) {
 	}
 	t.Logf("%d vectors: %v", len(names), seen)
 	elsewhere := map[reason.Code]string{
-		reason.UnknownCertificate: "reported by a node", reason.AnswerNotTrusted: "tested in ledger/client", reason.BadMemberSet: "TestAbsenceStatement", reason.BadAbsence: "TestAbsenceStatement",
+		reason.UnknownCertificate: "reported by a node", reason.AnswerNotTrusted: "tested in client", reason.BadMemberSet: "TestAbsenceStatement", reason.BadAbsence: "TestAbsenceStatement",
 		reason.ReceiptMismatch: "TestVerdictRejectsMismatchedProofs", reason.PolicyUnnamed: "TestTrustRefusals", reason.MemberSetNotCurrent: "TestWithdrawnMemberSetIsNotFollowed",
 		reason.BadOCSPAnswer: "TestParseOCSP", reason.OCSPNotAnswered: "TestPeersRefusals", reason.NotAResponder: "TestOCSPSigner",
 		reason.NoEvidence: "TestPeersRefusals", reason.PeerCertificate: "TestPeersRefusals", reason.PeerName: "TestPeersCheckNameAndUsage", reason.PeerUsage: "TestPeersCheckNameAndUsage",
 		reason.HandoverUnproved: "TestPostQuantumFollow", reason.ClassicalOnly: "TestPostQuantumFollow",
 		reason.PolicyNotConfirmed: "policy.txtar"}
 	for _, r := range reason.All() {
-		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // ledger/audit tests these
+		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // client/audit tests these
 		if r.Code >= 400 && r.Code < 500 && !audits && seen[r.Slug] == 0 && elsewhere[r.Code] == "" {
 			t.Errorf("no vector for %s", r.Slug)
 		}

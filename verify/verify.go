@@ -3,7 +3,7 @@
 // To check a certificate, parse the trust policy with [tlog.ParsePolicy] and pass it to [NewTrust]. Then call [Receipt]
 // to verify that the certificate is published, [Status] to verify its status proof, and [Verdict] for the decision.
 // [Evidence.Verify] performs these three steps in one call, and [Peers] performs them in TLS handshakes. Package
-// verify/online fetches the proofs.
+// client/online fetches the proofs.
 //
 // The package trusts only the policy and the member sets that are proved to succeed it (see [Trust]). It accepts a
 // certificate only if a quorum of distinct members cosigned a tree that contains it. It does not use the network, and

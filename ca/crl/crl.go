@@ -1,6 +1,6 @@
 // Package crl produces certificate revocation lists (RFC 5280 section 5) for a CA that is registered on the ledger.
 //
-// A [Tracker] reads the CA's revoked and suspended certificates from a verified mirror of the ledger, as a [State]. A
+// A [Source] reads the CA's revoked and suspended certificates from a verified mirror of the ledger, as a [State]. A
 // [Signer] turns a State into CRLs, one for each shard of a [Layout]. [NewHandler] serves them over HTTP.
 //
 // A CRL is dated by the ledger's cosignatures and never by the local clock. While the nodes are unreachable the last

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Source supplies the newest State, or nil if it has none yet. A *Tracker is a Source.
+// A Source supplies the newest State, or nil if it has none yet. A *mirror.Tracker is a Source.
 type Source interface {
 	State() (*State, error)
 }

@@ -19,12 +19,12 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/crl"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
-	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -114,7 +114,7 @@ func TestTracker(t *testing.T) {
 	cfg := mirror.Config{Client: v.flakyClient(&down), CAs: []*x509.Certificate{renewed}, Dir: t.TempDir(), MaxAge: time.Hour}
 	f, signer := testkit.Must(mirror.Open(cfg)), testkit.Must(crl.NewSigner(crl.SignerConfig{CA: renewed, Key: key}))
 	defer func() { f.Close() }()
-	tracker := crl.NewTracker(f)
+	tracker := mirror.NewTracker(f)
 	if testkit.Must(tracker.State()) != nil {
 		t.Fatal("a new mirror has a state")
 	}
@@ -153,7 +153,7 @@ func TestTracker(t *testing.T) {
 		t.Fatal("another CA could use the directory")
 	}
 	f = testkit.Must(mirror.Open(cfg))
-	tracker = crl.NewTracker(f)
+	tracker = mirror.NewTracker(f)
 	id := signerOf(key).KeyID()
 	v.operate(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: id[:], From: third.index, Reason: ledger.Superseded}), v.admins...)
 	if err := f.Sync(t.Context()); err == nil {

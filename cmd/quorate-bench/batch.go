@@ -20,10 +20,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/factory"
-	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/factory"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func newBenchBatch() *cobra.Command {
@@ -122,7 +122,7 @@ func (b *batchBench) run() (figures, error) {
 	if err == nil {
 		err = b.firstContact(r)
 	}
-	if err := errors.Join(err, server.StopAll(b.running)); err != nil {
+	if err := errors.Join(err, member.StopAll(b.running)); err != nil {
 		return nil, err
 	}
 	if err := b.station(r); err != nil {
@@ -236,7 +236,7 @@ func newStep() *cobra.Command {
 	return &cobra.Command{Use: "step", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			begin := time.Now()
-			var members []*server.Member
+			var members []*member.Member
 			if args[0] == "restart" {
 				members, err = startMembers(cmd.Context(), args[1], "127.0.0.1:0")
 			} else {
@@ -248,6 +248,6 @@ func newStep() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return errors.Join(cli.PrintJSON(cmd.OutOrStdout(), cost{time.Since(begin).Seconds(), memoryMiB(os.Getpid(), "VmHWM")}), server.StopAll(members))
+			return errors.Join(cli.PrintJSON(cmd.OutOrStdout(), cost{time.Since(begin).Seconds(), memoryMiB(os.Getpid(), "VmHWM")}), member.StopAll(members))
 		}}
 }

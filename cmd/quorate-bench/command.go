@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // figures are the results of a benchmark. They are printed as JSON or as a table.
@@ -74,7 +74,7 @@ func (b *bench) onConsortium(run func() (figures, error)) func() (figures, error
 			return nil, err
 		}
 		r, err := run()
-		return r, errors.Join(err, server.StopAll(b.running))
+		return r, errors.Join(err, member.StopAll(b.running))
 	}
 }
 

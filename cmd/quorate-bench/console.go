@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/console"
-	"github.com/quorate-pki/quorate/internal/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 const (
@@ -95,7 +95,7 @@ func (b *consoleBench) run() (_ figures, err error) {
 		return nil, err
 	}
 	r := &consoleFigures{Certificates: b.preload, IndexingSeconds: time.Since(started).Seconds(), LimitMS: consoleLimit.Seconds() * 1000}
-	info, err := os.Stat(filepath.Join(b.data(b.running[0].Name), server.ConsoleDir, "index.db"))
+	info, err := os.Stat(filepath.Join(b.data(b.running[0].Name), member.ConsoleDir, "index.db"))
 	if err != nil {
 		return nil, err
 	}

@@ -15,13 +15,13 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/devnet"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -42,7 +42,7 @@ type bench struct {
 
 	consortium *devnet.Consortium
 	channel    ledger.Hash
-	running    []*server.Member
+	running    []*member.Member
 	clients    []*client.Client // one per member
 	signer     ledger.Signer
 }
@@ -122,7 +122,7 @@ func (b *bench) establish() (err error) {
 	for _, m := range b.running {
 		c, err := client.New(client.Config{Nodes: []string{m.URL}, Policy: b.consortium.Set.Policy(0)})
 		if err != nil {
-			return errors.Join(err, server.StopAll(b.running))
+			return errors.Join(err, member.StopAll(b.running))
 		}
 		b.clients = append(b.clients, c)
 	}

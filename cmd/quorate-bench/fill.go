@@ -9,9 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -19,6 +16,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // filledBlock is the number of certificates in each preloaded block.
@@ -40,7 +40,7 @@ func (b *bench) fill() error {
 	signed := commit.Statement{Log: ch.Log, Height: ch.Height, Size: st.Size(), Root: st.Root(), Header: ch.Header, Time: uint64(time.Now().Unix())}
 	var sigs []tlog.Signature
 	for _, member := range b.consortium.Set.Members {
-		keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", member.Name))
+		keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", member.Name))
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (b *bench) restore(note []byte, m *madeLog) error {
 // makeLog executes blocks of new certificates without checking signatures, and returns the log and its state.
 func (b *bench) makeLog() (*madeLog, *state.State, error) {
 	first := b.consortium.Set.Members[0]
-	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", first.Name))
+	keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", first.Name))
 	if err != nil {
 		return nil, nil, err
 	}

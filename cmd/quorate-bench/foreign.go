@@ -1,6 +1,6 @@
 package main
 
-import "github.com/quorate-pki/quorate/internal/devnet/operators"
+import "github.com/quorate-pki/quorate/programs/devnet/operators"
 
 // firstContact measures the first CMP enrolments of foreign devices and of published ones, in turns.
 func (b *batchBench) firstContact(r *batchFigures) error {

@@ -21,8 +21,8 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/gateway"
-	"github.com/quorate-pki/quorate/internal/ipseclab"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/programs/ipseclab"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/client"
 )
 
 func newBenchHostile() *cobra.Command {

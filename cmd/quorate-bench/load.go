@@ -18,17 +18,17 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // ocspRequest returns an OCSP request for a normal HTTP client.
 func ocspRequest(ctx context.Context, method, host string, der []byte) *http.Request {
-	u := &url.URL{Scheme: "http", Host: host, Path: server.OCSPPrefix}
+	u := &url.URL{Scheme: "http", Host: host, Path: member.OCSPPrefix}
 	req := (&http.Request{Method: method, URL: u, Host: host, Header: http.Header{}}).WithContext(ctx)
 	if method == http.MethodGet {
 		encoded := base64.StdEncoding.EncodeToString(der)
-		u.Path, u.RawPath = server.OCSPPrefix+"/"+encoded, server.OCSPPrefix+"/"+url.QueryEscape(encoded)
+		u.Path, u.RawPath = member.OCSPPrefix+"/"+encoded, member.OCSPPrefix+"/"+url.QueryEscape(encoded)
 		return req
 	}
 	req.Header.Set("Content-Type", "application/ocsp-request")
@@ -156,7 +156,7 @@ func exchangeUntil(host string, until time.Time, request func() []byte, read fun
 // appendRequest appends an OCSP request in HTTP/1.1 wire format.
 func appendRequest(out []byte, method, host string, der []byte) []byte {
 	if method == http.MethodGet {
-		out = append(out, "GET "+server.OCSPPrefix+"/"...)
+		out = append(out, "GET "+member.OCSPPrefix+"/"...)
 		at := len(out)
 		out = base64.StdEncoding.AppendEncode(out, der)
 		// Escape as nginx does. A trailing "=" alone needs no escaping.
@@ -166,7 +166,7 @@ func appendRequest(out []byte, method, host string, der []byte) []byte {
 		}
 		return append(append(append(out, " HTTP/1.1\r\nHost: "...), host...), "\r\n\r\n"...)
 	}
-	out = append(append(append(out, "POST "+server.OCSPPrefix+" HTTP/1.1\r\nHost: "...), host...), "\r\nContent-Type: application/ocsp-request\r\nContent-Length: "...)
+	out = append(append(append(out, "POST "+member.OCSPPrefix+" HTTP/1.1\r\nHost: "...), host...), "\r\nContent-Type: application/ocsp-request\r\nContent-Length: "...)
 	out = append(strconv.AppendInt(out, int64(len(der)), 10), "\r\n\r\n"...)
 	return append(out, der...)
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 func main() { os.Exit(cli.Main(newBench())) }

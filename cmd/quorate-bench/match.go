@@ -13,10 +13,10 @@ import (
 	"github.com/cloudflare/circl/oprf"
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/match"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/service/admin"
-	"github.com/quorate-pki/quorate/internal/service/matching"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/operator/matching"
 )
 
 // matchBench measures checks of op-one against the blocklist of op-two. Its perTurn counts requests of batch numbers.

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	xocsp "golang.org/x/crypto/ocsp"
 
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func newBenchOCSP() *cobra.Command {
@@ -213,7 +213,7 @@ func (b *ocspBench) rememberSome(ders [][]byte) error {
 // readResponse reads the responder's key and certificate, and one response for the bare servers to return.
 func (b *ocspBench) readResponse() error {
 	m := b.running[0]
-	keys, err := server.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
+	keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
 	if err != nil {
 		return err
 	}

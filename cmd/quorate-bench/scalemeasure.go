@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/service/admin"
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 const (
@@ -217,11 +217,11 @@ func (b *scaleBench) measureSnapshot() error {
 }
 
 func (b *scaleBench) measureEnrolment() error {
-	cfg, err := service.ReadConfig(b.service.args[1])
+	cfg, err := operator.ReadConfig(b.service.args[1])
 	if err != nil {
 		return err
 	}
-	root, err := os.ReadFile(cfg.Path(service.RootName))
+	root, err := os.ReadFile(cfg.Path(operator.RootName))
 	id, _ := hex.DecodeString(cfg.Organisation.ID) // ReadConfig has checked it.
 	s := &serviceProcess{id: ledger.OrgID(id), url: cfg.HTTPS.URL, roots: x509.NewCertPool()}
 	s.roots.AppendCertsFromPEM(root)
@@ -246,7 +246,7 @@ func (b *scaleBench) measureClone() error {
 	clone := serviceParty("clone", b.service.dir+"-clone", b.service.monitor)
 	defer os.RemoveAll(clone.dir)
 	defer b.stop(clone)
-	cfg, err := service.ReadConfig(b.service.args[1])
+	cfg, err := operator.ReadConfig(b.service.args[1])
 	if err != nil {
 		return err
 	}
@@ -257,13 +257,13 @@ func (b *scaleBench) measureClone() error {
 			err = errors.Join(err, os.Link(cfg.Path(f.Name()), filepath.Join(clone.dir, f.Name())))
 		}
 	}
-	api, failed := admin.Open(cfg.Path(service.AdminName))
+	api, failed := admin.Open(cfg.Path(operator.AdminName))
 	cfg.Database, cfg.Dir = cfg.Path(cfg.Database), clone.dir
 	if err := errors.Join(err, failed, cfg.Save()); err != nil {
 		return err
 	}
 	begin := time.Now()
-	if _, err := service.Clone(b.ctx, cfg, api); err != nil {
+	if _, err := operator.Clone(b.ctx, cfg, api); err != nil {
 		return err
 	}
 	b.stop(b.service)

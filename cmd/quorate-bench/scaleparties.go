@@ -15,14 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/gateway"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/devnet"
-	"github.com/quorate-pki/quorate/internal/devnet/operators"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/server"
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // A party is one program of the scale benchmark.
@@ -48,11 +48,11 @@ func (p *party) cpu() time.Duration {
 // memberChild starts the only member of the consortium in a directory, at an address.
 func memberChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
 	members, err := startMembers(cmd.Context(), args[0], args[1])
-	return func() error { return server.StopAll(members) }, err
+	return func() error { return member.StopAll(members) }, err
 }
 
 // startMembers starts the consortium in a directory, without consoles.
-func startMembers(ctx context.Context, dir, address string) ([]*server.Member, error) {
+func startMembers(ctx context.Context, dir, address string) ([]*member.Member, error) {
 	c, err := devnet.Open(dir, bootstrap.QuietLog())
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func startMembers(ctx context.Context, dir, address string) ([]*server.Member, e
 
 // replicaChild starts a replica from a configuration file.
 func replicaChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
-	c, err := server.ReadConfig(args[0])
+	c, err := member.ReadConfig(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func replicaChild(cmd *cobra.Command, args []string) (stop func() error, _ error
 		return nil, err
 	}
 	devnet.ShareProcessors(1)
-	m, err := server.Start(cmd.Context(), cfg)
+	m, err := member.Start(cmd.Context(), cfg)
 	return func() error { return m.Stop() }, err
 }
 
@@ -103,18 +103,18 @@ func (b *scaleBench) createReplica() error {
 	if _, err := os.Stat(b.replica.args[2]); err == nil {
 		return nil
 	}
-	_, err := server.InitReplica(b.ctx, b.replica.dir, []string{"http://" + b.member.address},
+	_, err := member.InitReplica(b.ctx, b.replica.dir, []string{"http://" + b.member.address},
 		filepath.Join(b.consortium.Dir, bootstrap.PolicyName), b.replica.address)
 	return err
 }
 
 func serviceParty(name, dir, monitor string) *party {
-	return &party{name: name, dir: dir, monitor: monitor, args: []string{"serve", filepath.Join(dir, service.ConfigName)}}
+	return &party{name: name, dir: dir, monitor: monitor, args: []string{"serve", filepath.Join(dir, operator.ConfigName)}}
 }
 
 // createService creates the services as "quorate up" does, and gives op-one's a monitor.
 func (b *scaleBench) createService() error {
-	if cfg, err := service.ReadConfig(b.service.args[1]); err == nil && cfg.Monitor != "" {
+	if cfg, err := operator.ReadConfig(b.service.args[1]); err == nil && cfg.Monitor != "" {
 		return nil
 	}
 	created, err := operators.Start(b.ctx, b.consortium.Dir, []string{"http://" + b.member.address}, bootstrap.QuietLog())

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/programs/catalog"
 	"github.com/quorate-pki/quorate/scenarios"
-	"github.com/quorate-pki/quorate/scenarios/catalog"
 )
 
 func newBenchScenarios() *cobra.Command {

@@ -12,21 +12,21 @@ import (
 	acmez "github.com/mholt/acmez/v3/acme"
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/devnet/operators"
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/service/admin"
-	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
 // serviceChild starts a service from a configuration file.
 func serviceChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
-	cfg, err := service.ReadConfig(args[0])
+	cfg, err := operator.ReadConfig(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func serviceChild(cmd *cobra.Command, args []string) (stop func() error, _ error
 	if cfg.Components[signin.Name], err = json.Marshal(login); err != nil {
 		return nil, err
 	}
-	s, err := service.Start(cmd.Context(), cfg, daemon.Options{Log: bootstrap.QuietLog()})
+	s, err := operator.Start(cmd.Context(), cfg, daemon.Options{Log: bootstrap.QuietLog()})
 	return func() error { return s.Stop() }, err
 }
 
@@ -102,7 +102,7 @@ func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, e
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
-	cmd, err := selfCommand("serve", filepath.Join(o.Config.Dir, service.ConfigName))
+	cmd, err := selfCommand("serve", filepath.Join(o.Config.Dir, operator.ConfigName))
 	if err != nil {
 		return nil, err
 	}

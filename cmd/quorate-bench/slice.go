@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/slice"
-	"github.com/quorate-pki/quorate/internal/devnet/roaming"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/slice"
+	"github.com/quorate-pki/quorate/programs/devnet/roaming"
 	"github.com/quorate-pki/quorate/slicing"
 )
 

@@ -23,7 +23,7 @@ var stages = []struct {
 	{"validate and update the state", []string{"ledger/state."}},
 	{"parse transactions and blocks", []string{"ledger.ParseSubmission", "ledger.ParseBlock", "profile.Parse"}},
 	{"ordering: Raft and its storage", []string{"hashicorp/raft", "go.etcd.io/bbolt", "ledger/order."}},
-	{"benchmark client", []string{"ledger/client.", "main.(*publishBench)", "main.(*bench)"}},
+	{"benchmark client", []string{"client.", "main.(*publishBench)", "main.(*bench)"}},
 	{"network and API responses", []string{"net/http", "crypto/tls", "ledger/peer.", "node.(*exchange)", "ledger/api."}},
 	{"runtime: scheduling, system calls", []string{"runtime."}},
 }

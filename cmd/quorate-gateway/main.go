@@ -6,9 +6,9 @@ package main
 import (
 	"os"
 
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/gateways"
-	"github.com/quorate-pki/quorate/internal/cli/slice"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/gateways"
+	"github.com/quorate-pki/quorate/programs/cli/slice"
 )
 
 func main() {

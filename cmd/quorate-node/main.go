@@ -5,8 +5,8 @@ package main
 import (
 	"os"
 
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/operate"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/operate"
 )
 
 func main() { os.Exit(cli.Main(operate.NodeProgram())) }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/quorate-pki/quorate/internal/cli/tree"
+	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
 // TestHelp checks that every usage line names only flags that exist, and that no stray back quote in the description of

@@ -6,12 +6,12 @@ import (
 	"os"
 	"testing"
 
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/store/servicedb"
-	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // serveLogged starts a service whose log goes to serve.log. It does not wait until the service is ready.
@@ -100,7 +100,7 @@ func TestPostgresRestore(t *testing.T) {
 	s.useOwnService()
 	s.setenv("DATABASE", storetest.Postgres(t))
 	s.run(`quorate $INIT $OPERATOR --database "$DATABASE"; cp -r svc svc2; deliver A; deliver B`)
-	cfg, err := service.ReadConfig(s.path("svc2/service.json"))
+	cfg, err := operator.ReadConfig(s.path("svc2/service.json"))
 	testkit.Check(t, err)
 	free, err := freeport.Find(3)
 	testkit.Check(t, err)

@@ -26,12 +26,12 @@ import (
 
 	xacme "golang.org/x/crypto/acme"
 
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // A gate stands between a service and a node.
@@ -121,7 +121,7 @@ func TestTwoInstances(t *testing.T) {
 	s.useOwnService()
 	s.setenv("DATABASE", database)
 	s.run(`quorate $INIT $OPERATOR --database "$DATABASE"; cp -r svc svc2`)
-	cfg, err := service.ReadConfig(s.path("svc2/service.json"))
+	cfg, err := operator.ReadConfig(s.path("svc2/service.json"))
 	testkit.Check(t, err)
 	s.serve()
 	free, err := freeport.Find(3)

@@ -18,10 +18,10 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 // registerVendorCA creates a CA of acme-cells in ca.pem and ca.key, and registers it.

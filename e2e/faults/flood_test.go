@@ -14,7 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quorate-pki/quorate/internal/server"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // floodVariable names the environment variable that makes the test binary flood a cluster. It holds a floodPlan as JSON.
@@ -25,7 +25,7 @@ const busyMember = 1
 
 // A floodPlan tells the flood's process what to attack.
 type floodPlan struct {
-	Members  []server.Config
+	Members  []member.Config
 	LogIndex uint64 // of a published certificate
 }
 
@@ -96,11 +96,11 @@ func (a *abuser) flood(logIndex uint64, ready func()) {
 		a.each(4, func() { a.garbage(i) })
 		a.each(80, func() { a.silentPeer(i) })
 	}
-	a.each(80, func() { a.pipeline(busyMember, 10, server.HealthPrefix) })
+	a.each(80, func() { a.pipeline(busyMember, 10, member.HealthPrefix) })
 	a.each(100, func() {
 		a.pipeline(busyMember, 50, fmt.Sprintf("/v1/main/status/%d", logIndex), fmt.Sprintf("/v1/main/receipts/%d", logIndex))
 	})
-	const idle = server.MaxConnections + 200
+	const idle = member.MaxConnections + 200
 	var opened atomic.Int64
 	a.each(idle, func() {
 		a.to(0, func(conn net.Conn) error {

@@ -21,13 +21,13 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/internal/memberdir"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/memberdir"
 )
 
 // TestKill checks that nothing acknowledged is lost when members crash. It runs four members under load, and at random
@@ -90,7 +90,7 @@ type cluster struct {
 
 type process struct {
 	name, config, url string
-	cfg               server.Config // the contents of the file config
+	cfg               member.Config // the contents of the file config
 	cmd               *exec.Cmd
 	lines             chan string // the lines of its standard output
 }
@@ -125,7 +125,7 @@ func newCluster(t *testing.T, ctx context.Context, n int) *cluster {
 	}
 	for i, m := range set.Members {
 		p := &process{name: m.Name, config: filepath.Join(t.TempDir(), "node.json"), url: "http://" + ports[i]}
-		p.cfg = server.Config{Member: m.Name, Genesis: filepath.Join(c.dir, bootstrap.GenesisName), Data: filepath.Join(c.dir, "nodes", m.Name),
+		p.cfg = member.Config{Member: m.Name, Genesis: filepath.Join(c.dir, bootstrap.GenesisName), Data: filepath.Join(c.dir, "nodes", m.Name),
 			Keys: filepath.Join(c.dir, "orgs", m.Name), Responder: filepath.Join(t.TempDir(), "responder.pem"),
 			Listen: ports[i], ListenPeers: peers[m.Name], Peers: peers}
 		p.cfg.Limits.Exempt = []string{"127.0.0.1"} // The load comes from here, and abuse from another address.

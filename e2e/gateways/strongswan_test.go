@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/ipseclab"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/ipseclab"
 )
 
 // newIPsecSite returns the site of a security gateway with enrolled cells, and the words that run a command on a cell. The

@@ -20,10 +20,10 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/internal/browsertest"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
-	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
 // A tab is a Chromium with an empty profile.

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
-	"github.com/quorate-pki/quorate/internal/cli/demo/shop"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/cli/demo/shop"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 

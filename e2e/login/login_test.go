@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
-	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
 const patience = 2 * time.Minute

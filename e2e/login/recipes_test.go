@@ -15,13 +15,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
-	"github.com/quorate-pki/quorate/internal/service/admin"
-	"github.com/quorate-pki/quorate/internal/service/persons"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
+	"github.com/quorate-pki/quorate/programs/operator/persons"
 )
 
 // shell returns a command that runs an example of the guide, with the programs that .ci/peers installs for the soak.

@@ -16,11 +16,11 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/identity/oidc"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
 // stockClient is like shell, for MinIO and Vault.

@@ -29,9 +29,9 @@ import (
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
-	"github.com/quorate-pki/quorate/internal/devnet/subscriber"
-	"github.com/quorate-pki/quorate/internal/service/signin"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
 // A holder is a certificate with its key.

@@ -18,15 +18,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/enroll/station"
-	"github.com/quorate-pki/quorate/internal/cli"
-	"github.com/quorate-pki/quorate/internal/cli/auditor"
-	"github.com/quorate-pki/quorate/internal/cli/scenario"
-	"github.com/quorate-pki/quorate/internal/cli/slice"
-	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/auditor"
+	"github.com/quorate-pki/quorate/programs/cli/scenario"
+	"github.com/quorate-pki/quorate/programs/cli/slice"
 )
 
 const (

@@ -16,14 +16,14 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/service"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/mirror"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 const (
@@ -37,8 +37,8 @@ const (
 func TestFourHundredDays(t *testing.T) {
 	testtier.Soak(t)
 	// The retention must be short from the start, because each audit anchor binds the later ones to its own.
-	w := newWorld(t, 4, func(cfg *service.Config) {
-		cfg.CA.Validity = map[authority.Template]service.Duration{authority.SmallCell: service.Duration(20 * day)}
+	w := newWorld(t, 4, func(cfg *operator.Config) {
+		cfg.CA.Validity = map[authority.Template]operator.Duration{authority.SmallCell: operator.Duration(20 * day)}
 		cfg.Audit.RetentionDays, cfg.Audit.JournalRetentionDays = 30, 30
 	})
 	var devices []*holder

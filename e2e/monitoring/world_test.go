@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/gateway"
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/devnet/operators/operatorstest"
-	"github.com/quorate-pki/quorate/internal/service"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 const day = 24 * time.Hour
@@ -27,13 +27,13 @@ type world struct {
 	*operatorstest.Net
 	t       *testing.T
 	ahead   atomic.Int64
-	service *service.Service
+	service *operator.Service
 	gateway *gateway.Gateway
 	dir     string // the gateway's
 }
 
 // newWorld starts the consortium. Until start is called, the services run on the real clock.
-func newWorld(t *testing.T, members int, adjust ...func(*service.Config)) *world {
+func newWorld(t *testing.T, members int, adjust ...func(*operator.Config)) *world {
 	w := &world{t: t, dir: t.TempDir()}
 	w.Net = operatorstest.StartOn(t, devnettest.StartWithClock(t, members, w.now), adjust...)
 	return w
@@ -50,13 +50,13 @@ func (w *world) start(settings daemon.Settings) {
 		return daemon.Options{Log: log.With("daemon", name), Now: w.now}
 	}
 	cfg := w.OpOne.Config
-	w.service = testkit.Must(service.Start(w.t.Context(), cfg, options("service")))
+	w.service = testkit.Must(operator.Start(w.t.Context(), cfg, options("service")))
 	w.t.Cleanup(func() { testkit.Check(w.t, w.service.Stop()) })
 	settings.Dir = w.dir
 	w.gateway = testkit.Must(gateway.Start(&gateway.Config{Settings: settings, Nodes: w.Nodes, Policy: w.Policy, State: "state", Operator: "op-one",
 		Rules: gateway.Rules{{Holders: []string{"op-one"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
 		Files: &gateway.FilesConfig{Bundle: "bundle.pem", CRLs: "crls.pem",
-			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, service.ChainName), Service: cfg.HTTP.URL}}}}, options("gateway")))
+			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, operator.ChainName), Service: cfg.HTTP.URL}}}}, options("gateway")))
 	w.t.Cleanup(func() { testkit.Check(w.t, w.gateway.Stop()) })
 }
 

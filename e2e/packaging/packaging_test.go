@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-node", "quorate-gateway")) }

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // TestVersion checks that the programs, the charts and the changelog have the same version. TestDebianPackage checks the

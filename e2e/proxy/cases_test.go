@@ -12,10 +12,10 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // A commandCase is one way to run a command.

@@ -5,8 +5,8 @@ package proxy
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // TestFailoverToHonestNode checks that every command succeeds if the first of its two nodes gives broken answers and

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/cli"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // lifecycleCases returns the cases for the commands of a device's lifecycle.

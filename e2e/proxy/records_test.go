@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // TestProxySwapsRecords checks that a command neither signs nor reports anything about the wrong organisation, key or

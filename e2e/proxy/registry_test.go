@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client/input"
 )
 
 // registryCases returns the cases for the commands that manage organisations, namespaces, line keys and CAs.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/cli"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // ruleCases returns the cases for the commands that inspect admission rules.

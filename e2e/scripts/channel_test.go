@@ -19,10 +19,10 @@ import (
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // hides SECRET,... PATH... checks that no file at or below the paths has a secret in its name or contents. A secret is
@@ -91,10 +91,10 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: asks NAME ADDRESS MEMBER GENESIS")
 	}
 	name, address, member := args[0], args[1], args[2]
-	read := func(path string) *server.Channel {
+	read := func(path string) *member.Channel {
 		raw, err := os.ReadFile(ts.MkAbs(path))
 		ts.Check(err)
-		c, err := server.NewChannelOf(raw)
+		c, err := member.NewChannelOf(raw)
 		ts.Check(err)
 		return c
 	}

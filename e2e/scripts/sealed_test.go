@@ -12,8 +12,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/server"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // leads NAME [COMMAND...] makes a member the leader, by pausing every other leader until a new one is elected. It then
@@ -48,7 +48,7 @@ func scriptLeads(ts *testscript.TestScript, neg bool, args []string) {
 // reportedLeader returns the leader's name as a member reports it, or "" if the member knows no leader.
 func reportedLeader(ts *testscript.TestScript, member string) string {
 	url := strings.Fields(ts.ReadFile(member + ".out"))[1]
-	resp, err := http.Get(url + server.HealthPrefix)
+	resp, err := http.Get(url + member.HealthPrefix)
 	ts.Check(err)
 	defer resp.Body.Close()
 	var h wire.Health

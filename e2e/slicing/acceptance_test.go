@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/devnet/roaming"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/roaming"
 	"github.com/quorate-pki/quorate/slicing"
 )
 

@@ -26,9 +26,9 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	ours "github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
-	"github.com/quorate-pki/quorate/internal/devnet/roaming"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/roaming"
 	"github.com/quorate-pki/quorate/slicing"
 )
 

@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/bootstrap"
-	"github.com/quorate-pki/quorate/internal/devnet/roaming"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet/roaming"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }

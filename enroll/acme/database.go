@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/audittrail"
-	"github.com/quorate-pki/quorate/internal/store"
 )
 
 // database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports

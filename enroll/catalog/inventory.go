@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorate-pki/quorate/ca/authority"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -22,10 +22,10 @@ import (
 	smallscep "github.com/smallstep/scep"
 	"github.com/smallstep/scep/x509util"
 
+	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
-	"github.com/quorate-pki/quorate/internal/store/secrets/secretstest"
-	"github.com/quorate-pki/quorate/internal/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 )

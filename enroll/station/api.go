@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll/batch"
-	"github.com/quorate-pki/quorate/internal/service/admin"
-	"github.com/quorate-pki/quorate/internal/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 

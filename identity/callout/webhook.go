@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 

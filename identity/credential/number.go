@@ -10,8 +10,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/identity/numbers"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/verify"
 	"github.com/quorate-pki/quorate/verify/login"
 )

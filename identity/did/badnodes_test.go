@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/did"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 func TestClientSkipsBadNodes(t *testing.T) {

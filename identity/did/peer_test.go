@@ -15,12 +15,12 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/identity/endpoints"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 // resolverPeer returns the path of Node.js, if npm's did-resolver is installed too.

@@ -14,12 +14,12 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/identity/endpoints"
-	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"

@@ -9,11 +9,11 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/identity/endpoints"
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 func TestUpdateAndGet(t *testing.T) {

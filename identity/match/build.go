@@ -16,7 +16,7 @@ import (
 	"github.com/cloudflare/circl/oprf"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -8,7 +8,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/store"
+	"github.com/quorate-pki/quorate/daemon/store"
 )
 
 // These limit what a holder can make a recipient store for one number.

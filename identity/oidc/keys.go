@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 )
 
 // KeyIDPrefix starts the id of every token key. The rest is the key's thumbprint (RFC 7638).

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/identity/numbers"
-	"github.com/quorate-pki/quorate/internal/daemon"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/audittrail"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )

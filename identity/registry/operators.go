@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 )
 
 // ActiveOperators returns the sorted short names of the operators that are neither suspended nor ended. Their

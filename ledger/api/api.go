@@ -1,5 +1,5 @@
 // Package api serves a [ledger.Reader] and a [ledger.Submitter] over HTTP, and defines the JSON requests and responses.
-// Clients use /v1/<channel>/. The log itself is at /log/<channel>/<n>/, as C2SP tlog-tiles. Package ledger/client is
+// Clients use /v1/<channel>/. The log itself is at /log/<channel>/<n>/, as C2SP tlog-tiles. Package client is
 // the Go client.
 //
 // Every error response is an RFC 9457 problem with a reason code. Handlers read only through the interfaces in

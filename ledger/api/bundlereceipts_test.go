@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/client"
+	"github.com/quorate-pki/quorate/client"
 )
 
 // TestDerivedReceipts checks that the receipts which a client derives from entry bundles are those that the node would

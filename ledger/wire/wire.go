@@ -1,5 +1,5 @@
 // Package wire defines the JSON messages of a node's HTTP API, and the functions that describe log entries in them.
-// The server in ledger/api and the client in ledger/client share it.
+// The server in ledger/api and the client in client share it.
 package wire
 
 import (

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/consent"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/verify/login"

@@ -6,8 +6,8 @@ import (
 	"math/big"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 )

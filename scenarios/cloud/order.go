@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 )
 
 type object = map[string]any

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/client"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"

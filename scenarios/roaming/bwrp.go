@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/reason"
 )
 

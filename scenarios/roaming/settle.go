@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/scenarios"
 )
 

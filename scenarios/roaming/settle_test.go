@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/scenariotest"

@@ -3,8 +3,8 @@ package scenariotest
 import (
 	"context"
 
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/sealedvalue"
 	"github.com/quorate-pki/quorate/scenarios"
 )
 

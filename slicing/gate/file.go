@@ -12,9 +12,9 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
-	"github.com/quorate-pki/quorate/internal/input"
-	"github.com/quorate-pki/quorate/internal/trustpolicy"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/slicing"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/slicing/gate"
 )
 

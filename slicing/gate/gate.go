@@ -23,7 +23,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/slicing"
 )

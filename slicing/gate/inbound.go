@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/reason"
 )
 

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorate-pki/quorate/internal/devnet/devnettest"
-	"github.com/quorate-pki/quorate/internal/devnet/roaming"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/roaming"
 	"github.com/quorate-pki/quorate/slicing"
 	"github.com/quorate-pki/quorate/slicing/gate"
 )

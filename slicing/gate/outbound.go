@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/slicing"
 )

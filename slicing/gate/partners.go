@@ -6,7 +6,7 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"github.com/quorate-pki/quorate/internal/daemon"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/slicing"
 )
 

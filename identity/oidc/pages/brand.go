@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/quorate-pki/quorate/internal/input"
+	"github.com/quorate-pki/quorate/client/input"
 )
 
 const maxLogo = 256 << 10 // bytes

@@ -1,0 +1,79 @@
+package input
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/internal/durable"
+)
+
+// CheckNotPrivateKey returns an error if path is a private key file, so that a command does not overwrite it.
+func CheckNotPrivateKey(path string) error {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil // Reading a pipe could block.
+	}
+	if there, err := ReadSmall(path, 64<<10); err == nil && bytes.Contains(there, []byte("PRIVATE KEY-----")) || keystore.Reference(path) != "" {
+		return Usage(fmt.Errorf("%s is a private key and will not be overwritten; choose another file", path))
+	}
+	return nil
+}
+
+// WriteNamed writes a public file that the user named. It never overwrites a private key. All errors are usage errors.
+func WriteNamed(path string, data []byte) error {
+	if err := CheckNotPrivateKey(path); err != nil {
+		return err
+	}
+	if err := WriteThrough(path, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	}); err != nil {
+		return Usage(err)
+	}
+	return nil
+}
+
+// WriteThrough atomically replaces a public file with the output of fill. It keeps the file's mode and owner where it
+// can, and follows a symbolic link. It writes directly to a device or a pipe.
+func WriteThrough(path string, fill func(io.Writer) error) error {
+	info, err := os.Stat(path)
+	switch {
+	case err != nil || info.IsDir(): // The file is new, or Write will report the problem.
+		return durable.Write(path, 0o666, fill)
+	case !info.Mode().IsRegular():
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(fill(f), f.Close())
+	}
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return err
+	}
+	if err := durable.Write(path, 0o666, fill); err != nil {
+		return err
+	}
+	owner, group := giveTo(path, info)
+	if !owner {
+		return nil // Keep the default mode, so that the previous owner can usually still read the file.
+	}
+	mode := info.Mode().Perm()
+	if !group { // The file has a different group now, which gets only the rights that everyone has.
+		mode = mode&^0o070 | mode&0o007<<3
+	}
+	return os.Chmod(path, mode)
+}
+
+// WriteEach calls [WriteNamed] for each path that is not empty.
+func WriteEach(files map[string][]byte) (err error) {
+	for path, data := range files {
+		if path != "" && err == nil {
+			err = WriteNamed(path, data)
+		}
+	}
+	return err
+}

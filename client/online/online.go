@@ -1,0 +1,409 @@
+// Package online checks the status of certificates by sending OCSP requests to the members' nodes. It is for relying
+// parties written in Go. Responses carry a receipt and a status proof, which the client verifies against the trust
+// policy with package verify.
+//
+// Two answers cannot be proved, and both can only cause a certificate to be rejected. For these, the client relies on
+// signed statements from f+1 members, where f is the number of members that may be dishonest:
+//
+//   - A revocation is pending but not yet final. If one member reports this, the client asks the others. It accepts the
+//     certificate only if fewer than f+1 members report the revocation and at least f+1 report none.
+//   - The certificate is not published (see [client.Client.Lookup]).
+package online
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// Config configures a [Client].
+type Config struct {
+	// Nodes lists the base URLs of members' nodes, such as http://node-a.example:8440. It is required. The client first
+	// asks the node whose response it last accepted. If there is only one node, that node can prevent a certificate
+	// from being accepted.
+	Nodes   []string
+	Channel string           // channel name; default "main"
+	Policy  *tlog.Policy     // the trust anchor; required
+	MaxAge  time.Duration    // maximum age of a status proof; required
+	Now     func() time.Time // the clock; required
+	HTTP    *http.Client     // default: a client with a timeout of 10 seconds
+
+	// Patience is how long the client waits for a node before it also asks the next one. The default is 400 ms.
+	Patience time.Duration
+
+	// Issuers lists the DER certificates of the CAs whose certificates will be checked. They are needed to build OCSP
+	// requests, and they are not trust anchors. If Issuers is empty, only self-issued certificates can be checked.
+	Issuers [][]byte
+}
+
+// A Client checks certificates by querying members' nodes. It implements [verify.Source] and is safe for concurrent
+// use.
+type Client struct {
+	cfg     Config
+	ledger  *client.Client
+	perNode []*client.Client // one client per node, so that member sets are fetched from the node that answered
+	nodes   *failover.Nodes
+}
+
+var _ verify.Source = (*Client)(nil)
+
+// nonceSize is the nonce length that RFC 9654 specifies for clients, in bytes.
+const nonceSize = 32
+
+// New validates cfg and returns a Client. It does not contact any node.
+func New(cfg Config) (*Client, error) {
+	if cfg.Policy == nil || cfg.Now == nil || cfg.MaxAge <= 0 {
+		return nil, errors.New("online: Config.Policy, Config.Now and a positive Config.MaxAge are required")
+	}
+	if err := cfg.Policy.Check(); err != nil {
+		return nil, fmt.Errorf("online: %w", err)
+	}
+	if cfg.Policy.PostQuantum() {
+		return nil, reason.New(reason.ClassicalOnly, "OCSP responses carry classical proofs; use package client")
+	}
+	if cfg.HTTP == nil {
+		cfg.HTTP = &http.Client{Timeout: 10 * time.Second}
+	}
+	if cfg.Channel == "" {
+		cfg.Channel = "main"
+	}
+	nodes := make([]string, len(cfg.Nodes)) // copy, so that the caller's slice is not modified
+	copy(nodes, cfg.Nodes)
+	c, err := client.New(client.Config{Nodes: nodes, Channel: cfg.Channel, Policy: cfg.Policy, Now: cfg.Now, HTTP: cfg.HTTP,
+		Patience: cfg.Patience})
+	if err != nil {
+		return nil, fmt.Errorf("online: %w", err)
+	}
+	apart, err := c.PerNode()
+	if err != nil {
+		return nil, fmt.Errorf("online: %w", err)
+	}
+	cfg.Nodes = nodes
+	return &Client{cfg: cfg, ledger: c, perNode: apart, nodes: failover.New(len(nodes), cfg.Patience)}, nil
+}
+
+// Check fetches and verifies the status of the DER certificate der. It returns a nil error only if the certificate is
+// published, is within its validity period, and was neither revoked, suspended nor on hold at most MaxAge ago. With an
+// error, it also returns the results that it had already verified. [verify.CodeOf] gives the error's reason code.
+func (c *Client) Check(ctx context.Context, der []byte) (*verify.Published, *verify.VerifiedStatus, error) {
+	e, err := c.Evidence(ctx, der)
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.weigh(ctx, e, der)
+}
+
+func (c *Client) weigh(ctx context.Context, e *verify.Evidence, der []byte) (*verify.Published, *verify.VerifiedStatus, error) {
+	return e.Verify(c.Trust(ctx), der, c.cfg.Now(), c.cfg.MaxAge, nil)
+}
+
+// Trust returns a verifier that accepts checkpoints from the policy's member set or its verified successors. The method
+// is meant to be assigned to [verify.Peers.Trust].
+//
+// If the known member set does not verify a checkpoint, the verifier asks the nodes for newer sets. An unresponsive or
+// dishonest node only causes a delay.
+func (c *Client) Trust(ctx context.Context) tlog.NoteVerifier { return contextVerifier{ctx, c} }
+
+// contextVerifier is a tlog.NoteVerifier that binds a Client to the context of one call.
+type contextVerifier struct {
+	ctx context.Context
+	c   *Client
+}
+
+// Verify implements tlog.NoteVerifier.
+func (t contextVerifier) Verify(note []byte) (*tlog.Verified, error) {
+	v, err := t.c.ledger.Verify(note)
+	if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature {
+		return v, err
+	}
+	for a := range failover.Ask(t.ctx, t.c.nodes, 0, func(ctx context.Context, node int) (*tlog.Verified, error) {
+		return t.c.perNode[node].Following(ctx).Verify(note)
+	}) {
+		if a.Err == nil {
+			return a.Value, nil
+		}
+	}
+	return nil, err
+}
+
+// Evidence implements [verify.Source]. It returns proofs that it has verified, even if they show that the certificate
+// is revoked or suspended. It does not check the certificate's validity period.
+func (c *Client) Evidence(ctx context.Context, der []byte) (*verify.Evidence, error) {
+	a, err := c.verify(ctx, der)
+	if err != nil {
+		return nil, err
+	}
+	return &a.evidence, nil
+}
+
+// Staple returns an OCSP response with proofs for the DER certificate der, for use as tls.Certificate.OCSPStaple. It
+// fails if [Client.Check] would reject the certificate. Renew the staple well before the peers' MaxAge has passed.
+//
+// Only peers that use [verify.Peers] can use the staple. Standard TLS clients reject OCSP responses for self-issued
+// certificates.
+func (c *Client) Staple(ctx context.Context, der []byte) ([]byte, error) {
+	a, err := c.verify(ctx, der)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := c.weigh(ctx, &a.evidence, der); err != nil {
+		return nil, err
+	}
+	return a.raw, nil
+}
+
+// response is one node's response, with verified proofs. A pending revocation in it is only that member's report.
+type response struct {
+	raw      []byte
+	evidence verify.Evidence
+	revoked  bool   // the status proof shows a revocation
+	member   uint64 // number of the responding member; not set if revoked
+	needed   int    // f+1 for the current member set
+	node     int
+	asOf     time.Time // of the status proof; not set if revoked
+}
+
+// pendingReports collects responses after a member has reported a pending revocation. The report is confirmed when f+1
+// members make it, because one of them is honest. It is dismissed if fewer members make it and f+1 members report none.
+type pendingReports struct{ pending, not []*response } // at most one response per member in each list
+
+// add records a response. It returns the response to use if further responses cannot change the outcome, and nil
+// otherwise.
+func (h *pendingReports) add(a *response) *response {
+	if a.revoked || !a.evidence.Pending && len(h.pending) == 0 {
+		return a
+	}
+	side := &h.not
+	if a.evidence.Pending {
+		side = &h.pending
+	}
+	if !slices.ContainsFunc(*side, func(b *response) bool { return b.member == a.member }) {
+		*side = append(*side, a)
+	}
+	if a.evidence.Pending && len(h.pending) >= a.needed {
+		return a
+	}
+	return nil
+}
+
+// result returns the response to use when no more will arrive, or nil if there is none.
+func (h *pendingReports) result() *response {
+	if len(h.not) > 0 && len(h.not) >= h.not[0].needed {
+		return h.not[0]
+	}
+	if len(h.pending) > 0 {
+		return h.pending[0]
+	}
+	return nil
+}
+
+// verify queries the nodes until it has a response that it can accept. A dishonest, stale or unresponsive node only
+// causes a delay. The response of a node that is behind counts only if the others settle nothing.
+//
+// If a node reports a pending revocation or an unknown certificate, ask seeks confirmation from the other nodes. If no
+// response is usable, it returns the error of the first node that failed.
+func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
+	q, err := c.question(der)
+	if err != nil {
+		return nil, err
+	}
+	var reports pendingReports
+	var behind []*response
+	var failure error
+	unknown := false
+	believe := func(a *response) (*response, error) {
+		c.nodes.Prefer(a.node)
+		return a, nil
+	}
+	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) { return c.queryNode(ctx, node, q) }) {
+		if a.Err != nil {
+			code, _ := reason.CodeOf(a.Err)
+			unknown, failure = unknown || code == reason.UnknownCertificate, cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
+		} else if r := a.Value; !r.revoked && !r.evidence.Pending && c.nodes.Behind(r.asOf, c.cfg.Now()) {
+			behind = append(behind, r)
+		} else if settled := reports.add(r); settled != nil {
+			return believe(settled)
+		}
+	}
+	slices.SortStableFunc(behind, func(a, b *response) int { return b.asOf.Compare(a.asOf) })
+	for _, r := range behind {
+		if settled := reports.add(r); settled != nil {
+			return believe(settled)
+		}
+	}
+	if a := reports.result(); a != nil {
+		return believe(a)
+	}
+	if unknown {
+		return nil, c.confirmUnknown(ctx, der)
+	}
+	return nil, failure
+}
+
+// question builds the Question for a certificate. If a CA issued the certificate, that CA must be in Config.Issuers.
+func (c *Client) question(der []byte) (Question, error) {
+	q := Question{Certificate: der, Channel: c.cfg.Channel}
+	cert, err := profile.Read(der)
+	if err != nil {
+		return q, reason.New(reason.BadCertificateFile, "%v", err)
+	}
+	if !cert.Issued() {
+		return q, nil
+	}
+	for _, raw := range c.cfg.Issuers {
+		if ca, err := profile.ParseAuthority(raw); err == nil && cert.NamesIssuer(ca.Subject, ca.KeyID()) == nil && cert.IssuedBy(ca.Key) {
+			q.Issuer = raw
+			return q, nil
+		}
+	}
+	return q, reason.New(reason.NoEvidence, "the certificate's CA is not among the %d configured issuers", len(c.cfg.Issuers))
+}
+
+// confirmUnknown asks the members to confirm that the certificate is not published, and returns an error that describes
+// the outcome.
+func (c *Client) confirmUnknown(ctx context.Context, der []byte) error {
+	places, err := c.ledger.Lookup(ctx, [][]byte{der}, func(e *verify.Epoch) error { return e.Fresh(c.cfg.Now(), c.cfg.MaxAge) })
+	if err != nil {
+		return err
+	}
+	switch p := places[0]; {
+	case p.Found != nil:
+		return reason.New(reason.StatusNotChecked, "the certificate is published, but the OCSP responders report it as unknown")
+	case p.Unknown():
+		return reason.New(reason.UnknownCertificate, "reported by %s", strings.Join(p.Absent, ", "))
+	default:
+		return reason.New(reason.NoEvidence, "%d of the %d required members report that the certificate is not published", len(p.Absent), p.Needed)
+	}
+}
+
+// queryNode queries the node with index at and verifies its response.
+func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, error) {
+	der := q.Certificate
+	raw, a, err := Ask(ctx, c.cfg.HTTP, c.cfg.Nodes[at], q)
+	if err != nil {
+		return nil, err
+	}
+	if a.Reported == verify.OCSPUnknown {
+		return nil, reason.New(reason.UnknownCertificate, "reported by one responder")
+	}
+	out := &response{raw: raw, evidence: verify.Evidence{Receipt: a.Receipt, Status: a.Status}, node: at}
+	if len(a.Receipt) == 0 || len(a.Status) == 0 {
+		return nil, reason.New(reason.NoEvidence, "the OCSP response has no proofs")
+	}
+	trust := c.perNode[at].Following(ctx)
+	pub, err := verify.Receipt(trust, a.Receipt, der)
+	if err != nil {
+		return nil, err
+	}
+	status, err := verify.Status(trust, a.Status, pub.LogIndex)
+	if err == nil {
+		err = status.Describes(pub)
+	}
+	// A revocation is permanent, so its proof needs no age or signer check.
+	if out.revoked = err == nil && status.Status == ledger.Revoked; err != nil || out.revoked {
+		return out, err
+	}
+	if err := status.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
+		return nil, err
+	}
+	set, err := c.perNode[at].MembersOf(ctx, status.MemberSet, status.Members)
+	if err != nil {
+		return nil, err
+	}
+	member, err := a.Signer(set)
+	if err != nil {
+		return nil, err
+	}
+	c.nodes.Saw(status.AsOf, c.cfg.Now())
+	out.member, out.needed, out.asOf = member.Number, set.Policy(0).F()+1, status.AsOf
+	out.evidence.Pending = a.Reported == verify.OCSPRevoked && status.Status == ledger.Good
+	return out, nil
+}
+
+// A Question identifies the certificate that [Ask] asks about.
+type Question struct {
+	Certificate []byte // DER
+	Issuer      []byte // DER certificate of the issuing CA; nil if Certificate is self-issued
+	// Channel is the name of the channel to query. If it is empty, the node returns the worst status among all its
+	// channels, with the proofs from that channel.
+	Channel string
+}
+
+// Ask sends an OCSP request for a certificate and its proofs to the node with the given base URL. It returns the raw
+// and the parsed response. It checks that the response is about this certificate and has the request's nonce, but it
+// verifies neither the signature nor the proofs. If the response cannot be parsed, Ask returns its bytes with the
+// error.
+func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]byte, *verify.OCSPAnswer, error) {
+	issuer := q.Issuer
+	if issuer == nil {
+		issuer = q.Certificate
+	}
+	id, err := ocsp.NewCertID(crypto.SHA256, q.Certificate, issuer)
+	if err != nil {
+		return nil, nil, reason.New(reason.BadCertificateFile, "%v", err)
+	}
+	nonce := make([]byte, nonceSize)
+	rand.Read(nonce)
+	req, err := ocsp.NewProofsRequest(nonce, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	var raw []byte
+	if err = errNotFound; q.Channel != "" {
+		raw, err = post(ctx, client, node+"/ocsp/"+q.Channel, req.Raw)
+	}
+	if errors.Is(err, errNotFound) { // fall back to the endpoint for all channels
+		raw, err = post(ctx, client, node+"/ocsp", req.Raw)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	a, err := verify.ParseOCSP(raw, q.Certificate, q.Issuer)
+	if err == nil && !bytes.Equal(a.Nonce, nonce) {
+		err = reason.New(reason.BadOCSPAnswer, "the response's nonce does not match the request's")
+	}
+	return raw, a, err
+}
+
+// errNotFound is the error for an HTTP 404 response.
+var errNotFound error = reason.New(reason.OCSPNotAnswered, "HTTP 404")
+
+func post(ctx context.Context, client *http.Client, url string, body []byte) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/ocsp-request")
+	resp, err := outbound.WithoutRedirects(client).Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, errNotFound
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, reason.New(reason.OCSPNotAnswered, "HTTP %s", resp.Status)
+	}
+	// The extra byte lets ParseOCSP detect an oversized response.
+	return io.ReadAll(io.LimitReader(resp.Body, verify.MaxOCSPAnswer+1))
+}

@@ -1,0 +1,103 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxRequest is the largest request body, in bytes.
+const maxRequest = 1 << 20
+
+// ServeHTTP implements http.Handler.
+func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, caller, err := api.cfg.Authenticate(r)
+	if err != nil {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		problem.Write(w, refusal(api.cfg.Log, r, err))
+		return
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	api.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, callKey{}, &call{api: api, caller: caller, cancel: cancel})))
+}
+
+// serveUnknown records a request for a route that does not exist. The path stays out of the record, because a mistaken
+// client may have put personal data in it.
+func (api *API) serveUnknown(w http.ResponseWriter, r *http.Request) {
+	api.serve(w, r, Route{Role: AnyRole, Action: "route.show"}, new(any), func(context.Context) (any, error) {
+		return nil, reason.New(reason.NotFound, "the service has no route %s %.200s; check that its component is enabled", r.Method, r.URL.Path)
+	})
+}
+
+// serve answers an authenticated request. It records the intent before a change, and the result before the answer.
+func (api *API) serve(w http.ResponseWriter, r *http.Request, route Route, in any, do func(context.Context) (any, error)) {
+	ctx := r.Context()
+	c := ctx.Value(callKey{}).(*call)
+	c.event = Event{Admin: c.caller.Name, Action: route.Action}
+	var out any
+	var err error = reason.New(reason.AdminRoleMissing, "%s needs the role %s", c.caller.Name, route.Role)
+	if c.caller.Has(route.Role) {
+		err = decode(w, r, in)
+	}
+	if err == nil && !route.reads() {
+		c.event.Started = true
+		err = api.cfg.Record(ctx, c.event)
+	}
+	if err == nil {
+		out, err = do(ctx)
+	}
+	result := c.event
+	result.Started, result.Err, result.Revokes = false, err, route.Revokes && c.event.Started
+	if lost := api.cfg.Record(context.WithoutCancel(ctx), result); lost != nil {
+		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
+		api.cfg.Log.Error("cannot record the result of an admin request", "admin", result.Admin, "action", result.Action, "error", lost)
+		if err == nil && route.reads() {
+			err = lost
+		}
+	}
+	if err != nil {
+		problem.Write(w, refusal(api.cfg.Log, r, err))
+		return
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	if stream, ok := out.(Stream); ok {
+		api.serveStream(w, r, stream)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
+}
+
+func decode(w http.ResponseWriter, r *http.Request, v any) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return reason.New(reason.TooLarge, "the request has more than %d bytes", maxRequest)
+	}
+	if err == nil && len(body) > 0 {
+		err = input.StrictJSON(body, v)
+	}
+	if err != nil {
+		return reason.New(reason.BadRequest, "%v", err)
+	}
+	return nil
+}
+
+func refusal(log *slog.Logger, r *http.Request, err error) *reason.Error {
+	if refused, ok := errors.AsType[*reason.Error](err); ok {
+		return refused
+	}
+	log.Error("an admin request failed", "route", r.Pattern, "error", err)
+	if errors.Is(err, client.ErrNoNode) {
+		return reason.New(reason.LedgerUnavailable, "the service's log has the cause")
+	}
+	return reason.New(reason.ServiceFailed, "%s", r.Pattern)
+}

@@ -1,0 +1,58 @@
+package daemon
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"math"
+	"time"
+
+	"github.com/quorate-pki/quorate/client/input"
+)
+
+// An Expiry is the time at which something that a daemon depends on stops working.
+type Expiry struct {
+	Kind string // in snake case, such as "issuing_ca"; docs/guides/runbook.md says how to renew each kind
+	Name string // tells the things of one kind apart; it may be empty
+	At   time.Time
+	// Automatic is set if the daemon renews the thing by itself, so that only a failed renewal needs a person.
+	Automatic bool
+}
+
+func newExpiries() *listedGauge {
+	return newListedGauge("quorate_expiry_timestamp_seconds", "When something that the daemon depends on expires.", math.Min,
+		"kind", "name", "renewal")
+}
+
+// Expires adds things to the metric quorate_expiry_timestamp_seconds. Each scrape calls list, which should return few
+// items. An item with the zero time is left out. Of several items with the same kind and name, the earliest counts.
+func (d *Daemon) Expires(list func(ctx context.Context) []Expiry) {
+	d.expiries.add(func(ctx context.Context) (samples []sample) {
+		for _, item := range list(ctx) {
+			renewal := "manual"
+			if item.Automatic {
+				renewal = "automatic"
+			}
+			if !item.At.IsZero() {
+				samples = append(samples, sample{[3]string{item.Kind, item.Name, renewal}, float64(item.At.Unix())})
+			}
+		}
+		return samples
+	})
+}
+
+// CertificatesExpire adds the certificates in a PEM file to the expiry metric. It does nothing if file is empty.
+func (d *Daemon) CertificatesExpire(kind, file string) {
+	if file == "" {
+		return
+	}
+	d.Expires(func(context.Context) (items []Expiry) {
+		data, _ := input.ReadSmall(file, 4<<20) // The code that uses the file reports its errors.
+		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+			if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+				items = append(items, Expiry{Kind: kind, Name: c.Subject.String(), At: c.NotAfter})
+			}
+		}
+		return items
+	})
+}

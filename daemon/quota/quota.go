@@ -1,0 +1,69 @@
+// Package quota reads from the ledger's records how much of their quotas organisations and keys have used.
+package quota
+
+import (
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// OfOrganisation returns an organisation's quotas, under the given name. Calls, the loading of contracts, appointments
+// and call rights all count as work.
+func OfOrganisation(get ledger.GetRecord, id ledger.OrgID, org *ledger.OrgRecord, name string, now time.Time) ([]daemon.Quota, error) {
+	u, err := usage(get, id[:], now)
+	return []daemon.Quota{
+		{Kind: "organisation_daily", Name: name, Used: u.Published, Limit: org.QuotaDay},
+		{Kind: "organisation_total", Name: name, Used: u.Total, Limit: org.QuotaTotal},
+		{Kind: "organisation_work", Name: name, Used: u.Work, Limit: ledger.DailyWork},
+	}, err
+}
+
+// OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have none.
+func OfKey(get ledger.GetRecord, id ledger.Hash, key *ledger.RegisteredKey, name string, now time.Time) ([]daemon.Quota, error) {
+	if key.Line == nil && key.Role != ledger.KeyRoleGovernance {
+		return nil, nil
+	}
+	u, err := usage(get, id[:], now)
+	if key.Line == nil {
+		return []daemon.Quota{
+			{Kind: "governance_texts", Name: name, Used: u.Published, Limit: ledger.MaxDailyTexts},
+			{Kind: "governance_work", Name: name, Used: u.Work, Limit: ledger.DailyWork},
+		}, err
+	}
+	return []daemon.Quota{
+		{Kind: "key_daily", Name: name, Used: u.Published, Limit: key.Line.QuotaDay},
+		{Kind: "key_total", Name: name, Used: u.Total, Limit: key.Line.QuotaTotal},
+		{Kind: "key_suspensions", Name: name, Used: u.Suspended, Limit: key.Line.QuotaDay},
+	}, err
+}
+
+// OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
+// counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin keys.
+func OfCAs(cas []*ledger.CARecord, keys map[ledger.Hash]*ledger.RegisteredKey, name string, now time.Time) []daemon.Quota {
+	var reset, inUse, all uint64
+	for _, key := range keys {
+		if key.Role == ledger.KeyRoleAdmin || key.Role == ledger.KeyRoleRetired {
+			reset = max(reset, key.Decision)
+		}
+	}
+	for _, ca := range cas {
+		if key := keys[ca.Key]; ca.LogIndex >= reset {
+			if all++; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() && (key == nil || len(key.BulkRevocations) == 0) {
+				inUse++
+			}
+		}
+	}
+	return []daemon.Quota{
+		{Kind: "cas_in_use", Name: name, Used: inUse, Limit: ledger.MaxCAs},
+		{Kind: "cas_total", Name: name, Used: all, Limit: ledger.MaxCARecords},
+	}
+}
+
+// usage reads a usage record. The ledger resets the daily counts only at the first use on another day.
+func usage(get ledger.GetRecord, id []byte, now time.Time) (u ledger.Usage, err error) {
+	if _, err = get.Into(ledger.RecordUsage, id, &u); u.Day != ledger.MillisOf(now).Day() {
+		u = ledger.Usage{Total: u.Total}
+	}
+	return u, err
+}

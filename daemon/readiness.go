@@ -1,0 +1,211 @@
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	checkTimeout = 3 * time.Second
+	// resultLifetime is how long a check's result is repeated, so that anonymous probes cause no load.
+	resultLifetime = time.Second
+)
+
+// A Report is the body of /readyz.
+type Report struct {
+	Ready  bool              `json:"ready"`
+	Checks map[string]string `json:"checks"` // "ok", or what is wrong
+}
+
+// readiness holds the checks of a daemon. It serves /readyz, and is the collector of the metric quorate_ready.
+type readiness struct {
+	stopping context.Context
+
+	mu     sync.Mutex
+	checks []*check
+	needs  map[string][]string // the names of checks, by component
+}
+
+type check struct {
+	name string
+	run  func(context.Context) error
+
+	mu  sync.Mutex
+	err error
+	at  time.Time
+}
+
+// Check adds a check to /readyz. /readyz/NAME runs only this check, and those that [Daemon.Needs] adds. A check runs at
+// most once a second for probes, and must return when ctx ends. Anyone can read the text of its error.
+func (d *Daemon) Check(name string, run func(ctx context.Context) error) {
+	d.readiness.mu.Lock()
+	defer d.readiness.mu.Unlock()
+	d.readiness.checks = append(d.readiness.checks, &check{name: name, run: run})
+}
+
+// Reported adds a check whose result the daemon's own work reports by calling the returned function. The check fails
+// until the first report.
+func (d *Daemon) Reported(name string) (report func(error)) {
+	var last atomic.Pointer[error]
+	last.Store(new(errors.New("it has not started yet")))
+	d.Check(name, func(context.Context) error { return *last.Load() })
+	return func(err error) { last.Store(&err) }
+}
+
+// Needs makes /readyz/COMPONENT run the named checks, in addition to any check that has the component's own name.
+func (d *Daemon) Needs(component string, checks ...string) {
+	d.readiness.mu.Lock()
+	defer d.readiness.mu.Unlock()
+	if d.readiness.needs == nil {
+		d.readiness.needs = map[string][]string{}
+	}
+	d.readiness.needs[component] = append(d.readiness.needs[component], checks...)
+}
+
+// WaitReady returns once all checks pass, except those that it names. If ctx ends first, the error shows the checks.
+func (d *Daemon) WaitReady(ctx context.Context, except ...string) error {
+	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
+		report, _ := d.readiness.report("", 0)
+		maps.DeleteFunc(report.Checks, func(name, result string) bool { return result == "ok" || slices.Contains(except, name) })
+		if len(report.Checks) == 0 {
+			return nil
+		}
+		if !Sleep(ctx, pause) {
+			return fmt.Errorf("not ready: %v: %w", report.Checks, ctx.Err())
+		}
+	}
+}
+
+// result runs the check, unless its last result is younger than maxAge.
+func (c *check) result(stopping context.Context, maxAge time.Duration) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.at) >= maxAge {
+		ctx, cancel := context.WithTimeout(stopping, checkTimeout)
+		defer cancel()
+		c.err = c.run(ctx)
+		c.at = time.Now()
+	}
+	return c.err
+}
+
+// report runs the checks of a component concurrently, or all checks if component is "". It reports whether the
+// component is known.
+func (r *readiness) report(component string, maxAge time.Duration) (_ Report, known bool) {
+	if r.stopping.Err() != nil {
+		return Report{Checks: map[string]string{"process": "stopping"}}, true
+	}
+	r.mu.Lock()
+	needs, known := r.needs[component]
+	checks := slices.DeleteFunc(slices.Clone(r.checks), func(c *check) bool {
+		return component != "" && c.name != component && !slices.Contains(needs, c.name)
+	})
+	r.mu.Unlock()
+
+	errs := make([]error, len(checks))
+	var wg sync.WaitGroup
+	for i, c := range checks {
+		wg.Go(func() { errs[i] = c.result(r.stopping, maxAge) })
+	}
+	wg.Wait()
+	report := Report{Ready: true, Checks: map[string]string{}}
+	for i, c := range checks {
+		if report.Checks[c.name] = "ok"; errs[i] != nil {
+			report.Ready, report.Checks[c.name] = false, errs[i].Error()
+		}
+	}
+	return report, known || component == "" || len(checks) > 0
+}
+
+func (r *readiness) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	component := strings.TrimPrefix(strings.TrimPrefix(req.URL.Path, "/readyz"), "/")
+	report, known := r.report(component, resultLifetime)
+	if !known {
+		problem.Write(w, reason.New(reason.NotFound, "there is no component or check %q", component))
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	if !report.Ready {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_ = json.NewEncoder(w).Encode(report) // The client may be gone.
+}
+
+func readyDesc() *prometheus.Desc {
+	return prometheus.NewDesc("quorate_ready", "1 while a check of /readyz passes.", []string{"check"}, nil)
+}
+
+// Describe implements prometheus.Collector.
+func (r *readiness) Describe(ch chan<- *prometheus.Desc) { ch <- readyDesc() }
+
+// Collect implements prometheus.Collector.
+func (r *readiness) Collect(ch chan<- prometheus.Metric) {
+	report, _ := r.report("", resultLifetime)
+	for name, result := range report.Checks {
+		ch <- prometheus.MustNewConstMetric(readyDesc(), prometheus.GaugeValue, oneIf(result == "ok"), name)
+	}
+}
+
+// probe answers a request for /healthz or /readyz, and reports whether it was one.
+func (p *Port) probe(w http.ResponseWriter, r *http.Request) bool {
+	path := r.URL.Path
+	if path != "/healthz" && path != "/readyz" && !strings.HasPrefix(path, "/readyz/") {
+		return false
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	switch {
+	case path == "/healthz":
+		fmt.Fprintln(w, "ok")
+	case p.cfg.Ready != nil:
+		p.cfg.Ready.ServeHTTP(w, r)
+	default:
+		p.daemon.readiness.ServeHTTP(w, r)
+	}
+	return true
+}
+
+// Probe asks a running daemon with these settings for /readyz on its monitor. It returns nil if the daemon is ready.
+func (s *Settings) Probe(ctx context.Context) error {
+	if s.Monitor == "" {
+		return input.Usage(errors.New("the configuration has no monitor to ask"))
+	}
+	network, address := "tcp", s.Monitor
+	if socket, ok := strings.CutPrefix(address, unixPrefix); ok {
+		network, address = "unix", s.Path(socket)
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 2 * checkTimeout}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://monitor/readyz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		report, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10)) // A part of the report is better than none.
+		return fmt.Errorf("not ready: %s", strings.Join(strings.Fields(string(report)), " "))
+	}
+	return nil
+}

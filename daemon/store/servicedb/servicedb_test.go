@@ -1,0 +1,37 @@
+package servicedb_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
+)
+
+// The migrations must run on PostgreSQL, and a second instance must find them applied.
+func TestOpenPostgres(t *testing.T) {
+	source := storetest.Postgres(t)
+	for range 2 {
+		db, err := servicedb.Open(t.Context(), source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		db.Close()
+	}
+}
+
+func TestNoticesArePurgedByIndex(t *testing.T) {
+	db, err := servicedb.Open(t.Context(), filepath.Join(t.TempDir(), "service.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	for _, where := range []string{"expires <= 1", "recipient = 'a' AND listed < 1"} {
+		var plan string
+		err := db.QueryRow("EXPLAIN QUERY PLAN DELETE FROM number_notices WHERE "+where).Scan(new(int), new(int), new(int), &plan)
+		if err != nil || !strings.HasPrefix(plan, "SEARCH") {
+			t.Errorf("%s: the plan is %q, %v", where, plan, err)
+		}
+	}
+}

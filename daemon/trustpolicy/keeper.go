@@ -1,0 +1,343 @@
+// Package trustpolicy renews the trust policy of a daemon or a saved context.
+//
+// A [Keeper] starts from the policy file that an admin configured, and never changes that file. It renews the policy
+// from the log, stores the result in a copy of its own, and gives it to the running client. If the admin installs a
+// newer policy in the configured file, the Keeper switches to it.
+//
+// A renewal needs a recent checkpoint that a quorum of the newest known members has cosigned; see
+// [client.Client.Membership]. A policy that has expired is never renewed.
+package trustpolicy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// CommandWait is how long a command waits for the other nodes once one has shown the current members.
+const CommandWait = 750 * time.Millisecond
+
+const (
+	day = 24 * time.Hour
+
+	stepInterval = time.Minute      // between two reads of the configured file, and between failed renewals
+	askInterval  = 10 * time.Minute // between two successful checks of the members
+	daemonWait   = 5 * time.Second  // for the other nodes, once one has answered
+	askTimeout   = 30 * time.Second
+	maxEvidence  = time.Hour // the maximum age of the checkpoint that renews a policy
+	notice       = 30 * day  // how long before the expiry a failed renewal becomes a warning
+	warnInterval = time.Hour // between two warnings with the same text
+)
+
+// Config configures a [Keeper].
+type Config struct {
+	File string // the configured trust policy; required
+	// Copy is the file for the renewed policy, which other programs may read. The Keeper also writes Copy + ".source".
+	// If Copy is empty, renewals last only until the program ends.
+	Copy string
+	// Client configures the client. The Keeper sets its Policy and Channel, and uses its clock.
+	Client client.Config
+	Log    *slog.Logger // nil discards the log
+	// CountSuspended makes renewed policies count suspended members, as the ledger itself does. An auditor needs that.
+	CountSuspended bool
+	// Classical makes the Keeper refuse a post-quantum policy, with the code reason.ClassicalOnly.
+	Classical bool
+}
+
+// A Keeper keeps one channel's trust policy valid. It is safe for concurrent use.
+type Keeper struct {
+	cfg       Config
+	client    *client.Client
+	installed func() (sourced, error) // reads the policy that the admin configured
+
+	mu       sync.Mutex // held during a renewal
+	current  sourced
+	unsaved  bool
+	asked    time.Time // of the last successful check of the members
+	warning  string    // the last warning
+	warnedAt time.Time
+	further  *Keeper
+}
+
+// Open returns a Keeper with the newer of the configured policy and the copy. It neither writes a file nor contacts a
+// node. If the policy has expired, the error has the code reason.PolicyExpired and says how to replace it.
+func Open(cfg Config) (*Keeper, error) {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	if cfg.Client.Now == nil {
+		cfg.Client.Now = time.Now
+	}
+	k := &Keeper{cfg: cfg, installed: func() (sourced, error) {
+		s, err := readInstalled(cfg.File)
+		if cfg.Classical && s.policy.PostQuantum() {
+			return sourced{}, reason.New(reason.ClassicalOnly, "%s is a post-quantum trust policy", cfg.File)
+		}
+		return s, err
+	}}
+	if err := k.load(); err != nil {
+		return nil, err
+	}
+	settings := cfg.Client
+	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy, channelOf(k.current.policy)
+	var err error
+	if k.client, err = client.New(settings); err != nil {
+		return nil, input.Usage(err)
+	}
+	return k, nil
+}
+
+// Check reports whether [Open] would succeed with the given files, nodes and [Config.Classical].
+func Check(file, copy string, nodes []string, classical bool) error {
+	_, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes}})
+	return err
+}
+
+// InEffect returns the path of the policy that [Open] would use at the given time: file or copy.
+func InEffect(file, copy string, now time.Time) (string, error) {
+	k := &Keeper{cfg: Config{File: file, Copy: copy, Log: slog.New(slog.DiscardHandler)}}
+	k.cfg.Client.Now = func() time.Time { return now }
+	k.installed = func() (sourced, error) { return readInstalled(file) }
+	if err := k.load(); err != nil {
+		return "", err
+	}
+	if kept, _ := readCopy(copy); kept.policy != nil && same(kept.policy, k.current.policy) {
+		return copy, nil
+	}
+	return file, nil
+}
+
+// load chooses between the configured policy and the copy.
+func (k *Keeper) load() error {
+	kept, err := readCopy(k.cfg.Copy)
+	if err != nil {
+		return err
+	}
+	k.current = kept
+	installed, err := k.installed()
+	if code, _ := reason.CodeOf(err); code == reason.ClassicalOnly || err != nil && kept.policy == nil {
+		return err
+	}
+	if err == nil { // Otherwise the copy is enough, and Renew reports the file.
+		k.current = choose(kept, installed, k.now())
+	}
+	k.unsaved = k.current != kept
+	return k.checkExpiry(k.current.policy)
+}
+
+// Client returns the client that always has the current policy.
+func (k *Keeper) Client() *client.Client { return k.client }
+
+// Policy returns the current policy.
+func (k *Keeper) Policy() *tlog.Policy { return k.client.Trust().File() }
+
+func (k *Keeper) now() time.Time { return k.cfg.Client.Now() }
+
+// Monitor adds the policy's expiry to a daemon's metrics. It also adds the readiness check "policy", which fails once
+// the policy has expired.
+func (k *Keeper) Monitor(d *daemon.Daemon) {
+	d.Expires(func(context.Context) (items []daemon.Expiry) {
+		for each := k; each != nil; each = each.further {
+			if at := each.Policy().Expires; at != 0 {
+				items = append(items, daemon.Expiry{Kind: "trust_policy", Name: each.client.Name(), At: time.Unix(at, 0), Automatic: true})
+			}
+		}
+		return items
+	})
+	d.Check("policy", func(context.Context) error {
+		for each := k; each != nil; each = each.further {
+			if each.Policy().ExpiredAt(k.now().Unix()) { // The log has the details, which are not public.
+				return errors.New("the trust policy has expired; the log says how to replace it")
+			}
+		}
+		return nil
+	})
+}
+
+// Run renews the policy until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	daemon.Every(ctx, k.cfg.Log, "renew the trust policy", stepInterval, func(ctx context.Context) error {
+		_ = k.Renew(ctx) // Renew logs what matters. A renewal has months, so it needs no quick retries.
+		return nil
+	})
+}
+
+// RenewDaily is like Renew, but does nothing if the policy was renewed within the last day. It suits short commands.
+func (k *Keeper) RenewDaily(ctx context.Context) error {
+	for each := k; each != nil; each = each.further {
+		if p := each.Policy(); p.Set != nil && differsByADay(p.Expires, k.now().Add(ledger.PolicyLifetime).Unix()) {
+			return k.renew(ctx, CommandWait)
+		}
+	}
+	return nil
+}
+
+// Renew reads the configured file again, and asks the nodes for the current members unless it did so a few minutes ago.
+// It logs a failure as a warning if the policy expires within 30 days, or if a file is at fault.
+func (k *Keeper) Renew(ctx context.Context) error { return k.renew(ctx, daemonWait) }
+
+func (k *Keeper) renew(ctx context.Context, wait time.Duration) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	fileErr := k.readFile()
+	askErr := k.ask(ctx, wait)
+	fileErr = errors.Join(fileErr, k.save())
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		k.report(fileErr, askErr)
+	}
+	if k.further != nil {
+		askErr = errors.Join(askErr, k.further.renew(ctx, wait))
+	}
+	return errors.Join(fileErr, askErr)
+}
+
+// readFile switches to the configured policy if the admin has installed a newer one.
+func (k *Keeper) readFile() error {
+	installed, err := k.installed()
+	if err != nil || installed.source == k.current.source {
+		return err
+	}
+	next := choose(k.current, installed, k.now())
+	if next.policy == k.current.policy {
+		k.cfg.Log.Warn("ignoring the changed trust policy file, because the policy in use is newer", "file", k.cfg.File, "in_use", k.cfg.Copy)
+		k.current, k.unsaved = next, true
+		return nil
+	}
+	if err := k.use(next, "using the new trust policy file"); err != nil {
+		return fmt.Errorf("switching to %s: %w", k.cfg.File, err)
+	}
+	k.asked = time.Time{}
+	return nil
+}
+
+// ask renews the policy from the nodes, if that is due.
+func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
+	old, now := k.current.policy, k.now()
+	if err := k.checkExpiry(old); err != nil {
+		return err
+	}
+	changed := k.client.Trust().Policy().Fingerprint() != old.Fingerprint() // The client has followed a change by itself.
+	if !changed && now.Sub(k.asked).Abs() < askInterval {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	m, err := k.client.Membership(ctx, maxEvidence, wait)
+	if err != nil {
+		return err
+	}
+	k.asked = now
+	// The year starts at the time that the members attested to, so repeating one answer gains nothing.
+	next := m.Policy(min(now.Unix(), m.Epoch.AsOf.Unix()) + int64(ledger.PolicyLifetime/time.Second))
+	if k.cfg.CountSuspended {
+		next = m.Set.PolicyUntil(m.Epoch.Tree().Log(), next.Expires)
+	}
+	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) && !differsByADay(old.Expires, next.Expires) {
+		return nil
+	}
+	return k.use(sourced{next, k.current.source}, "renewed the trust policy")
+}
+
+// use gives a policy to the client.
+func (k *Keeper) use(next sourced, message string) error {
+	p := next.policy
+	if err := k.client.SetPolicy(p); err != nil {
+		return err
+	}
+	k.current, k.unsaved = next, true
+	k.cfg.Log.Info(message, "origin", p.Origin, "fingerprint", fmt.Sprintf("%x", p.Fingerprint()), "expires", expiryOf(p))
+	return nil
+}
+
+func (k *Keeper) save() error {
+	if !k.unsaved || k.cfg.Copy == "" {
+		return nil
+	}
+	if err := writeCopy(k.cfg.Copy, k.current); err != nil {
+		return fmt.Errorf("storing the renewed trust policy: %w", err)
+	}
+	k.unsaved = false
+	return nil
+}
+
+// report logs the failures that need an admin. It repeats a warning once an hour.
+func (k *Keeper) report(fileErr, askErr error) {
+	p, now := k.current.policy, k.now()
+	level, message := slog.LevelWarn, ""
+	switch {
+	case p.ExpiredAt(now.Unix()):
+		level, message = slog.LevelError, "the trust policy has expired"
+	case askErr != nil && p.ExpiredAt(now.Add(notice).Unix()):
+		message = "the trust policy expires soon and cannot be renewed"
+	case fileErr != nil:
+		message, askErr = "cannot read or write a trust policy file", nil
+	default:
+		return
+	}
+	if message != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
+		k.warning, k.warnedAt = message, now
+		k.cfg.Log.Log(context.Background(), level, message, "expires", expiryOf(p), "error", errors.Join(askErr, fileErr))
+	}
+}
+
+// checkExpiry returns an error with the steps to take if p has expired.
+func (k *Keeper) checkExpiry(p *tlog.Policy) error {
+	if !p.ExpiredAt(k.now().Unix()) {
+		return nil
+	}
+	node := "URL"
+	if nodes := k.cfg.Client.Nodes; len(nodes) > 0 {
+		node = client.RedactURL(nodes[0])
+		for _, other := range nodes[1:] { // After a year, the first node may be gone.
+			node += "," + client.RedactURL(other)
+		}
+	}
+	channel := channelOf(p)
+	if installed, err := readInstalled(k.cfg.File); err == nil {
+		channel = channelOf(installed.policy) // It differs from p's for a further channel.
+	}
+	return reason.New(reason.PolicyExpired, "the trust policy expired on %s and cannot renew itself; ask two members for the "+
+		"fingerprint that quorate member list prints, and run: quorate policy fetch --node %s --channel %s "+
+		"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s", expiryOf(p), node, channel, k.cfg.File)
+}
+
+func differsByADay(a, b int64) bool { return max(a-b, b-a) >= int64(day/time.Second) }
+
+func expiryOf(p *tlog.Policy) string {
+	if p.Expires == 0 {
+		return "never"
+	}
+	return time.Unix(p.Expires, 0).UTC().Format(time.RFC3339)
+}
+
+// channelOf returns the channel in a policy's origin, which is CONSORTIUM/CHANNEL/NUMBER.
+func channelOf(p *tlog.Policy) string { return path.Base(path.Dir(p.Origin)) }
+
+func logOf(p *tlog.Policy) uint64 {
+	_, number, _ := tlog.LogNumber(p.Origin)
+	return number
+}
+
+// CheckLedger is a readiness check. It fails unless a node has a checkpoint that the client's trust policy accepts and
+// that is at most maxAge old.
+func CheckLedger(ctx context.Context, c *client.Client, now time.Time, maxAge time.Duration) error {
+	_, checkpoint, err := c.Checkpoint(ctx)
+	if err != nil {
+		return errors.New("no node has a checkpoint that the trust policy accepts")
+	}
+	if age := now.Sub(time.Unix(int64(checkpoint.Time), 0)); age > maxAge {
+		return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
+	}
+	return nil
+}

@@ -1,0 +1,513 @@
+// Package bootstrap creates a new consortium: its keys, genesis block, trust policy and data directories. It also
+// recreates the data directory of a member that has lost it.
+package bootstrap
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	_ "embed"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ocsp"
+)
+
+// DefaultGenesis is the genesis file that "quorate up" and "quorate bootstrap" use without --genesis.
+//
+//go:embed genesis.json
+var DefaultGenesis []byte
+
+// genesisFile describes the initial state of a consortium. docs/guides/member/genesis.md documents the format.
+type genesisFile struct {
+	Consortium        string          `json:"consortium"` // a domain name that the consortium owns
+	Channel           string          `json:"channel"`    // [a-z0-9-]{1,32}
+	Organisations     []genesisOrg    `json:"organisations"`
+	StandardContracts bool            `json:"standard_contracts,omitempty"` // deploy the standard contracts
+	Private           bool            `json:"private,omitempty"`            // an additional channel with its own nodes and authenticated readers
+	Comment           json.RawMessage `json:"comment,omitempty"`            // free text, ignored
+
+	main    ledger.Hash // see Within
+	mainSet *ledger.Hash
+}
+
+// Within makes the file describe an additional channel of the main channel with this id and these members.
+func (g *genesisFile) Within(main ledger.Hash, set *ledger.MemberSet) {
+	g.main, g.mainSet = main, new(ledger.Sum(ledger.Encode(set)))
+}
+
+// OrgForm describes an organisation in a genesis file or a proposal file.
+type OrgForm struct {
+	Name         string   `json:"name"` // [a-z0-9-]{1,32}; also names the directory of its keys
+	LegalName    string   `json:"legal_name"`
+	Roles        []string `json:"roles"`         // member, vendor, operator, regulator, relying-party
+	AdminsNeeded uint64   `json:"admins_needed"` // how many admin keys must sign
+	Profiles     []string `json:"profiles,omitempty"`
+	QuotaDay     uint64   `json:"quota_day,omitempty"`     // publications per UTC day
+	QuotaTotal   uint64   `json:"quota_total,omitempty"`   // publications in total
+	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`    // allow RSA 2048
+	SM2          bool     `json:"sm2,omitempty"`           // allow SM2 keys and signatures
+	AllowanceMiB uint64   `json:"allowance_mib,omitempty"` // see ledger.Organisation.Allowance
+}
+
+type genesisOrg struct {
+	OrgForm
+	Addresses
+	Admins         int      `json:"admins"` // number of admin keys, 1 to 16
+	SerialPrefixes []string `json:"serial_prefixes,omitempty"`
+	DNSSuffixes    []string `json:"dns_suffixes,omitempty"`
+	PLMNs          []string `json:"plmns,omitempty"`          // MCC-MNC, such as 234-15
+	NumberRanges   []string `json:"number_ranges,omitempty"`  // E.164 prefixes, such as +4477009
+	HardwareTypes  []string `json:"hardware_types,omitempty"` // OIDs; it owns the hwType values at or below them
+	LineKeys       int      `json:"line_keys,omitempty"`      // number of line keys: line.key, line-2.key, ...
+	ServiceKey     bool     `json:"service_key,omitempty"`    // generate and register service.key
+}
+
+// ParseGenesisFile decodes a genesis file. It rejects unknown and duplicate fields.
+func ParseGenesisFile(data []byte) (*genesisFile, error) {
+	var g genesisFile
+	if err := input.StrictJSON(data, &g); err != nil {
+		return nil, fmt.Errorf("the genesis file: %w", err)
+	}
+	if err := g.checkAddresses(); err != nil {
+		return nil, fmt.Errorf("the genesis file: %w", err)
+	}
+	return &g, nil
+}
+
+// withMembers inserts the members ca-b, ca-c, ... after the first organisation until there are n members.
+func (g *genesisFile) withMembers(n int) {
+	first, rest := g.Organisations[:1:1], g.Organisations[1:]
+	for i := 1; i < n; i++ {
+		letter := string(rune('a' + i))
+		first = append(first, genesisOrg{Admins: 1, ServiceKey: true, OrgForm: OrgForm{Name: "ca-" + letter, LegalName: "Certification Authority " + strings.ToUpper(letter),
+			Roles: []string{"member"}, AdminsNeeded: 1}})
+	}
+	g.Organisations = append(first, rest...)
+}
+
+// members returns the number of organisations that have the member role.
+func (g *genesisFile) members() (n int) {
+	for _, o := range g.Organisations {
+		if slices.Contains(o.Roles, "member") {
+			n++
+		}
+	}
+	return n
+}
+
+// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [ledger.PolicyLifetime] from now.
+func FirstPolicy(set *ledger.MemberSet, now time.Time) []byte {
+	return set.PolicyUntil(0, now.Add(ledger.PolicyLifetime).Unix()).Format()
+}
+
+// Names of the public files in a consortium's directory.
+const (
+	GenesisName   = "genesis.block"
+	PolicyName    = "policy"
+	ResponderName = "responder.pem"
+)
+
+// MemberKeys maps the purpose of each of a member's seven keys to its file name.
+var MemberKeys = map[uint64]string{ledger.KeyLog: "log.key", ledger.KeyCosigning: "cosigning.key", ledger.KeyBlock: "block.key",
+	ledger.KeyTLS: "tls.key", ledger.KeyResponder: "responder.key", ledger.KeyGovernance: "governance.key", ledger.KeyMLDSA: "mldsa.key"}
+
+// Create creates a consortium's directory with all keys, the genesis block, the trust policy and the nodes' data
+// directories. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
+func Create(dir string, g *genesisFile, now time.Time) error {
+	tmp := dir + ".bootstrapping"
+	if err := os.RemoveAll(tmp); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(tmp, 0o700); err != nil {
+		return err
+	}
+	f, gov, block, err := g.Keys(KeySource{Dir: filepath.Join(tmp, "orgs")})
+	if err != nil {
+		return fmt.Errorf("bootstrapping: %w", err)
+	}
+	f.Time = ledger.MillisOf(now)
+	rand.Read(f.Nonce[:])
+	raw, err := ledger.BuildGenesis(*f, gov, block)
+	if err != nil {
+		return err
+	}
+	if err := ReplaceFile(filepath.Join(tmp, GenesisName), raw); err != nil {
+		return err
+	}
+	members, err := GenesisMembers(raw)
+	if err != nil {
+		return err
+	}
+	if err := ReplaceFile(filepath.Join(tmp, PolicyName), FirstPolicy(members, now)); err != nil {
+		return err
+	}
+	for _, m := range members.Members {
+		err := node.Init(node.Config{FS: vfs.Default, Dir: filepath.Join(tmp, "nodes", m.Name), Genesis: raw, Log: QuietLog()})
+		if err != nil {
+			return fmt.Errorf("creating the data directory of %s: %w", m.Name, err)
+		}
+	}
+	keys, err := ResponderKeys(tmp, members.Members)
+	if err != nil {
+		return err
+	}
+	if err := RenewResponders(tmp, members.Names(), keys, now); err != nil {
+		return err
+	}
+	// The files are already synced. Sync their directories before the rename.
+	for _, d := range []string{"orgs", "nodes", "."} {
+		if err := durable.SyncDir(filepath.Join(tmp, d)); err != nil {
+			return fmt.Errorf("bootstrapping: %w", err)
+		}
+	}
+	if err := os.Rename(tmp, dir); err != nil {
+		return fmt.Errorf("bootstrapping: %w", err)
+	}
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+// GenesisMembers validates a genesis block and returns its member set.
+func GenesisMembers(raw []byte) (*ledger.MemberSet, error) {
+	b, err := ledger.ParseBlock(raw)
+	if err != nil {
+		return nil, fmt.Errorf("genesis: %w", err)
+	}
+	x, err := state.Execute(state.Empty(noRecords{}), b, state.Direct{})
+	if err != nil {
+		return nil, fmt.Errorf("genesis: %w", err)
+	}
+	return x.State.Members()
+}
+
+type noRecords struct{}
+
+func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
+
+// KeySource says where the keys of a new channel come from.
+type KeySource struct {
+	Dir    string            // has one subdirectory for each organisation
+	Public bool              // read public keys (NAME.pub) and generate nothing
+	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel, unless the channel is private
+}
+
+// Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
+// returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
+// are not available, because the source is public or names the main channel.
+func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
+	f = &ledger.GenesisConfig{Consortium: g.Consortium, Channel: g.Channel, ProtocolVersion: ledger.NewestProtocolVersion,
+		Main: g.main, MainSet: g.mainSet, Private: g.Private}
+	if g.Private && g.mainSet == nil {
+		return nil, nil, nil, errors.New("only an additional channel can be private; see quorate channel --help")
+	}
+	for _, o := range g.Organisations {
+		org, err := o.Record()
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		if o.Admins < 1 || o.Admins > 16 {
+			return nil, nil, nil, fmt.Errorf("organisation %q: admins must be 1 to 16", o.Name)
+		}
+		// The keyMaker keeps its first error, which the end of this iteration checks.
+		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), public: from.Public}
+		if from.Public && o.LineKeys > 0 {
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate line register once the channel runs", o.Name)
+		}
+		if from.Public && o.ServiceKey {
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the channel runs", o.Name)
+		}
+		if !from.Public {
+			if err := os.MkdirAll(k.dir, 0o700); err != nil {
+				return nil, nil, nil, err
+			}
+		}
+		for i := range o.Admins {
+			spki, _ := k.make(fmt.Sprintf("admin-%d.key", i+1), profile.P256)
+			org.AdminKeys = append(org.AdminKeys, spki)
+		}
+		switch member := org.Roles&ledger.RoleMember != 0; {
+		case !member:
+		case from.main != nil && !g.Private:
+			i := slices.Index(from.main.Names(), o.Name)
+			if i < 0 {
+				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel, whose members are %v; set \"private\" to give it a node of its own", o.Name, from.main.Names())
+			}
+			row := from.main.Members[i]
+			f.Members = append(f.Members, ledger.GenesisMember{Name: row.Name, Number: row.Number, Keys: row.Keys})
+		default:
+			m, governance, blockKey := k.member(o.Name)
+			f.Members, gov = append(f.Members, m), append(gov, governance)
+			if block == nil {
+				block = blockKey
+			}
+		}
+		f.Organisations = append(f.Organisations, *org)
+		o.namespaces(f)
+		if err := o.lineKeys(f, k, org.Profiles); err != nil {
+			return nil, nil, nil, err
+		}
+		if err := o.serviceKey(f, k, org.Roles); err != nil {
+			return nil, nil, nil, err
+		}
+		if k.err != nil {
+			return nil, nil, nil, k.err
+		}
+	}
+	if g.StandardContracts {
+		if f.Contracts, err = genesisContracts(standardContracts()); err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	if len(f.Members) == 0 {
+		return nil, nil, nil, errors.New("no organisation has the role member; give it to at least one")
+	}
+	f.Quorum = uint64(2*len(f.Members)/3 + 1)
+	slices.SortStableFunc(f.Members, func(a, b ledger.GenesisMember) int { return int(a.Number) - int(b.Number) })
+	return f, gov, block, nil
+}
+
+// member reads or generates a member's seven keys.
+func (k *keyMaker) member(name string) (m ledger.GenesisMember, governance ledger.Signer, block ed25519.PrivateKey) {
+	m = ledger.GenesisMember{Name: name, Keys: map[uint64][]byte{}}
+	for purpose, file := range MemberKeys {
+		var key crypto.Signer
+		m.Keys[purpose], key = k.make(file, MemberKeyKind(purpose))
+		switch {
+		case k.err != nil, k.public:
+		case purpose == ledger.KeyGovernance:
+			governance, k.err = ledger.NewSigner(key, m.Keys[purpose])
+		case purpose == ledger.KeyBlock:
+			block = key.(ed25519.PrivateKey)
+		}
+	}
+	return m, governance, block
+}
+
+// Record returns the arguments of the operation that registers the organisation. The caller adds the admin keys.
+func (o *OrgForm) Record() (*ledger.Organisation, error) {
+	if !ledger.ValidName(o.Name) {
+		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens", o.Name)
+	}
+	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
+		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB,
+		Profiles: []uint64{}}
+	for _, r := range o.Roles {
+		bit, ok := ledger.RoleByName(r)
+		if !ok {
+			return nil, fmt.Errorf("organisation %q: there is no role %q", o.Name, r)
+		}
+		org.Roles |= bit
+	}
+	for _, name := range o.Profiles {
+		p, err := input.ProfileNamed(name)
+		if err != nil {
+			return nil, fmt.Errorf("organisation %q: %w", o.Name, err)
+		}
+		org.Profiles = append(org.Profiles, uint64(p.ID))
+	}
+	return org, nil
+}
+
+func (o *genesisOrg) namespaces(f *ledger.GenesisConfig) {
+	for _, v := range o.SerialPrefixes {
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceSerial, Value: v})
+	}
+	for _, v := range o.DNSSuffixes {
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceDNS, Value: v})
+	}
+	for _, v := range o.PLMNs {
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespacePLMN, Value: PaddedPLMN(v)})
+	}
+	for _, v := range o.NumberRanges {
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceE164, Value: v})
+	}
+	for _, v := range o.HardwareTypes {
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceHardware, Value: v})
+	}
+}
+
+// PaddedPLMN converts MCC-MNC to the six digits that a namespace uses, so 234-15 and 234-015 are equal. It returns any
+// other text unchanged, for the ledger to reject.
+func PaddedPLMN(v string) string {
+	mcc, mnc, ok := strings.Cut(v, "-")
+	if !ok || len(mcc) != 3 || len(mnc) < 2 || len(mnc) > 3 {
+		return v
+	}
+	return mcc + ("0" + mnc)[len(mnc)-2:]
+}
+
+func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker, profiles []uint64) error {
+	for i := range o.LineKeys {
+		name := "line.key"
+		if i > 0 {
+			name = fmt.Sprintf("line-%d.key", i+1)
+		}
+		spki, key := k.make(name, profile.P256)
+		if k.err != nil {
+			return k.err
+		}
+		s, err := ledger.NewSigner(key, spki)
+		if err != nil {
+			return err
+		}
+		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: o.Name, Signer: s, LineKey: ledger.LineKey{SPKI: spki,
+			Profiles: profiles, Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal}})
+	}
+	return nil
+}
+
+// keyMaker reads or generates the key files in one directory. After the first error, it does nothing.
+type keyMaker struct {
+	dir    string
+	public bool // read only public keys
+	err    error
+}
+
+func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key crypto.Signer) {
+	if k.err != nil {
+		return nil, nil
+	}
+	path := filepath.Join(k.dir, name)
+	if k.public {
+		spki, k.err = publicKey(strings.TrimSuffix(path, ".key"))
+		return spki, nil
+	}
+	if key, k.err = ca.GenerateKey(kind, rand.Reader); k.err == nil {
+		k.err = ca.WriteKey(path, key)
+	}
+	if k.err != nil {
+		return nil, nil
+	}
+	spki, k.err = ca.SPKI(key.Public())
+	return spki, key
+}
+
+const (
+	responderLifetime = 7 * 24 * time.Hour    // short, because the certificate cannot be revoked
+	ResponderRenew    = responderLifetime / 2 // the certificate is renewed when this much time is left
+)
+
+// ResponderKeys returns the OCSP responder key of each member, from the consortium's directory. It picks a member's
+// next key if the member set names that one, and its current key otherwise.
+func ResponderKeys(dir string, members []ledger.Member) (keys []crypto.Signer, err error) {
+	for _, m := range members {
+		now, next := KeyFiles(filepath.Join(dir, "orgs", m.Name), ledger.KeyResponder)
+		key, err := keystore.Open(next)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+		if err == nil {
+			spki, err := ca.SPKI(key.Public())
+			if err != nil {
+				return nil, err
+			}
+			if bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
+				keys = append(keys, key)
+				continue
+			}
+		}
+		if key, err = keystore.Open(now); err != nil {
+			return nil, err
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+// RenewResponders replaces the file of responder certificates if a certificate is missing, has the wrong key or expires
+// soon. The file has one certificate for each member, in the given order. Clients that pinned the old certificates must
+// fetch the new ones.
+func RenewResponders(dir string, members []string, keys []crypto.Signer, now time.Time) error {
+	path := filepath.Join(dir, ResponderName)
+	// An unreadable file is replaced too, because it can be rebuilt from the keys.
+	ders, err := ReadResponders(path)
+	if err == nil && len(ders) == len(keys) && !slices.ContainsFunc(ders, func(der []byte) bool { return endsSoon(der, now) }) {
+		same := true
+		for i, der := range ders {
+			same = same && isOver(der, keys[i])
+		}
+		if same {
+			return nil
+		}
+	}
+	var out []byte
+	for i, m := range members {
+		der, err := ResponderCertificate(keys[i], m, now)
+		if err != nil {
+			return err
+		}
+		out = append(out, ca.EncodeCertificate(der)...)
+	}
+	return ReplaceFile(path, out)
+}
+
+func endsSoon(der []byte, now time.Time) bool {
+	c, err := x509.ParseCertificate(der)
+	return err != nil || !c.NotAfter.After(now.Add(ResponderRenew))
+}
+
+func isOver(der []byte, key crypto.Signer) bool {
+	c, err := x509.ParseCertificate(der)
+	if err != nil {
+		return false
+	}
+	spki, err := ca.SPKI(key.Public())
+	return err == nil && bytes.Equal(c.RawSubjectPublicKeyInfo, spki)
+}
+
+// ResponderCertificate returns a self-signed OCSP responder certificate in DER that is valid for 7 days.
+func ResponderCertificate(key crypto.Signer, member string, now time.Time) ([]byte, error) {
+	return ocsp.SelfSignedResponder(key, member+" OCSP responder", now.Add(-time.Hour), now.Add(responderLifetime), rand.Reader)
+}
+
+// ReadResponders returns the DER certificates of a PEM file. It fails if the file contains anything else.
+func ReadResponders(path string) (ders [][]byte, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var again []byte
+	for rest := data; ; {
+		block, more := pem.Decode(rest)
+		if block == nil {
+			break
+		}
+		ders, rest = append(ders, block.Bytes), more
+		again = append(again, ca.EncodeCertificate(block.Bytes)...)
+	}
+	if len(ders) == 0 || !bytes.Equal(again, data) {
+		return nil, errors.New("the file must contain only PEM certificates")
+	}
+	return ders, nil
+}
+
+// NamesOf returns the names of the given members.
+func NamesOf(members []ledger.Member) (out []string) {
+	for _, m := range members {
+		out = append(out, m.Name)
+	}
+	return out
+}
+
+// ReplaceFile writes a public file atomically and durably.
+func ReplaceFile(path string, data []byte) error { return durablefs.Replace(vfs.Default, path, data) }

@@ -1,0 +1,89 @@
+// Package catalog lists the scenarios, and runs their stories (scripted worked examples) on a real node.
+package catalog
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/circulation"
+	"github.com/quorate-pki/quorate/scenarios/cloud"
+	"github.com/quorate-pki/quorate/scenarios/equipment"
+	"github.com/quorate-pki/quorate/scenarios/iot"
+	"github.com/quorate-pki/quorate/scenarios/mec"
+	"github.com/quorate-pki/quorate/scenarios/roaming"
+	"github.com/quorate-pki/quorate/scenarios/spectrum"
+)
+
+// All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end test.
+func All() []scenarios.Scenario {
+	return []scenarios.Scenario{
+		equipment.Scenario(),
+		spectrum.Scenario(),
+		roaming.Scenario(),
+		circulation.Scenario(),
+		iot.Scenario(),
+		cloud.Scenario(),
+		mec.Scenario(),
+	}
+}
+
+// Play runs a story on a new consortium of one member, in this process and in a temporary directory.
+func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err error) {
+	tmp, err := os.MkdirTemp("", "quorate-scenario-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(tmp)
+	world := &scenarios.Consortium{Dir: filepath.Join(tmp, "q")}
+	genesis, err := bootstrap.ReadGenesisFile("", 1)
+	if err != nil {
+		return err
+	}
+	if err := bootstrap.Create(world.Dir, genesis, world.Now()); err != nil {
+		return err
+	}
+	policy, err := input.ReadPolicy(filepath.Join(world.Dir, bootstrap.PolicyName))
+	if err != nil {
+		return err
+	}
+	consortium, err := devnet.Open(world.Dir, bootstrap.QuietLog())
+	if err != nil {
+		return err
+	}
+	consortium.Now = world.Now
+	members, err := consortium.Start(ctx, "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, member.StopAll(members)) }()
+	world.Nodes = devnet.URLs(members)
+	if world.Client, err = client.New(client.Config{Nodes: world.Nodes, Policy: policy, Now: world.Now}); err != nil {
+		return err
+	}
+	world.NewChannel = func(ctx context.Context, name string, genesis []byte) (*scenarios.Consortium, error) {
+		channel := &scenarios.Consortium{Dir: filepath.Join(tmp, name), Main: world}
+		private, err := devnet.CreateChannel(ctx, world.Client, world.Dir, channel.Dir, genesis, world.Now)
+		if err != nil {
+			return nil, err
+		}
+		started, err := private.Start(ctx, "127.0.0.1:0")
+		if members, channel.Nodes = append(members, started...), devnet.URLs(started); err != nil {
+			return nil, err
+		}
+		keys, err := channel.Keys(started[0].Name, "service.key")
+		if err == nil {
+			channel.Client, err = client.New(client.Config{Nodes: channel.Nodes, Channel: name, Policy: private.Set.Policy(0), Reader: keys[0], Now: world.Now})
+		}
+		return channel, err
+	}
+	return scenarios.Play(ctx, world, out, story)
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/quorate-pki/quorate/client/input"
+)
+
+// YesFlag adds --yes to a command that calls [Confirm] or [DemandConfirmation], and returns the command.
+func YesFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	return cmd
+}
+
+// WillAsk reports whether [Confirm] would ask: the command has the flag --yes, that flag is not set, and standard input is
+// a terminal.
+func WillAsk(cmd *cobra.Command) bool {
+	yes, err := cmd.Flags().GetBool("yes")
+	return err == nil && !yes && terminal(cmd) != nil
+}
+
+// Confirm shows what a command is about to do, and returns an error unless the user agrees. With --yes, or if standard
+// input is not a terminal, it prints nothing and returns nil.
+func Confirm(cmd *cobra.Command, format string, args ...any) error {
+	if !WillAsk(cmd) {
+		return nil
+	}
+	PrintLine(cmd.ErrOrStderr(), format, args...)
+	return ask(cmd.Context(), terminal(cmd), cmd.ErrOrStderr())
+}
+
+// Irreversible adds --yes to cmd, and makes it call [Confirm] before it runs. In effect, the word ARGS stands for the
+// command's arguments.
+func Irreversible(cmd *cobra.Command, effect string) *cobra.Command {
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		return Confirm(cmd, "%s", strings.Replace(effect, "ARGS", strings.Join(args, " "), 1))
+	}
+	return YesFlag(cmd)
+}
+
+// DemandConfirmation is like [Confirm] for a command that signs what it has printed. It requires --yes if there is no
+// terminal, or if --json has kept the command from printing its review.
+func DemandConfirmation(cmd *cobra.Command, format string, args ...any) error {
+	if yes, _ := cmd.Flags().GetBool("yes"); !yes && (WantsJSON(cmd) || !WillAsk(cmd)) {
+		return input.Usage(errors.New("nothing was signed; review the output, then add --yes to sign without a prompt"))
+	}
+	return Confirm(cmd, format, args...)
+}
+
+// terminal returns standard input if it is a terminal, and otherwise nil. A command that [Execute] runs has none.
+func terminal(cmd *cobra.Command) io.Reader {
+	if r, ok := cmd.InOrStdin().(*interruptibleReader); ok {
+		if f, ok := r.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+			return f
+		}
+	}
+	return nil
+}
+
+// ask prompts on out and reads one line. It does not read ahead, because a passphrase may be typed next.
+func ask(ctx context.Context, in io.Reader, out io.Writer) error {
+	fmt.Fprint(out, "Continue? [y/N] ")
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // A read error counts as no.
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case a := <-answer:
+		if a == "y" || a == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		fmt.Fprintln(out)
+	}
+	return errors.New("cancelled; nothing was changed")
+}

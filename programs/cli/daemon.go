@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
+)
+
+// A daemonConfig is a configuration that embeds daemon.Settings.
+type daemonConfig interface {
+	Probe(context.Context) error
+	CheckFiles() error
+	LogsJSON() bool
+	Logger(io.Writer) *slog.Logger
+}
+
+// RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
+// that read returns to run.
+func RunDaemon[Config daemonConfig](cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error) {
+	file := cmd.Flags().String("config", "", "configuration file; see docs/reference/configuration.md")
+	checkOnly := cmd.Flags().Bool("check", false, "only check the configuration file, and exit with 2 if it is invalid")
+	probe := cmd.Flags().Bool("probe", false, "only ask the running daemon's monitor for /readyz, and exit with 0 if it is ready")
+	cmd.Args = Args(cobra.NoArgs)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := Needs(map[string]string{"config": *file}); err != nil {
+			return err
+		}
+		cfg, err := read(*file)
+		if err != nil {
+			return err
+		}
+		if *probe {
+			return cfg.Probe(cmd.Context())
+		}
+		if *checkOnly {
+			if err := cfg.CheckFiles(); err != nil {
+				return input.Usage(fmt.Errorf("%s: %w", *file, err))
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid\n", *file)
+			return nil
+		}
+		err = run(cmd, cfg)
+		code, text := exitStatus(err, cmd.Context().Err() != nil)
+		if text == "" || !cfg.LogsJSON() {
+			return err
+		}
+		// A log collector would drop a last line that is not JSON.
+		cfg.Logger(cmd.ErrOrStderr()).Error("exiting", "error", text, "exit_code", code)
+		return Exit(code)
+	}
+}

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/client/input"
+)
+
+// The help texts of the flags that have defaults in the environment and in a context.
+const (
+	nodeHelp    = "URL of a node; may be repeated"
+	policyHelp  = "trust policy file, against which the nodes' answers are verified"
+	serviceHelp = "admin file of the operator's service, from quorate serve init or serve admin add"
+)
+
+// IgnoresContext is the annotation of a command that takes no defaults from a saved context.
+const IgnoresContext = "ignores-context"
+
+// variableFor returns the environment variable that supplies the default of a flag in every command, or "".
+func variableFor(flag string) string {
+	switch flag {
+	case "node":
+		return "QUORATE_NODE"
+	case "policy":
+		return "QUORATE_POLICY"
+	case "reader":
+		return "QUORATE_READER"
+	case "service":
+		return "QUORATE_SERVICE"
+	case "allow-network":
+		return "QUORATE_ALLOW_NETWORK"
+	}
+	return ""
+}
+
+// applyDefaults fills in --node, --policy and --service if they are not on the command line: from the environment, or
+// else from the selected context. Such a flag still reports Changed as false.
+func applyDefaults(cmd *cobra.Command) error {
+	var unset []*pflag.Flag
+	needsContext := cmd.Flags().Changed("context")
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if variable := variableFor(f.Name); variable != "" && !f.Changed {
+			unset = append(unset, f)
+			needsContext = needsContext || os.Getenv(variable) == "" && f.Name != "reader" // A context has no reader.
+		}
+	})
+	var saved savedContext
+	if needsContext {
+		var err error
+		if saved, err = selectedContext(cmd); err != nil {
+			return err
+		}
+	}
+	policyFromContext := false
+	for _, f := range unset {
+		variable := variableFor(f.Name)
+		value := cmp.Or(os.Getenv(variable), saved.valueFor(f.Name))
+		if value == "" {
+			continue
+		}
+		if cmd.Flags().Changed("context") && saved.valueFor(f.Name) != "" && value != saved.valueFor(f.Name) {
+			PrintLine(cmd.ErrOrStderr(), "quorate: warning: %s overrides --%s of the context", variable, f.Name)
+		}
+		if err := setDefault(f, value); err != nil {
+			return input.Usage(fmt.Errorf("default of --%s: %w", f.Name, err))
+		}
+		policyFromContext = policyFromContext || f.Name == "policy" && os.Getenv(variable) == ""
+	}
+	if policyFromContext {
+		return useContextPolicy(cmd, saved)
+	}
+	return nil
+}
+
+// setDefault sets a flag without marking it as changed. Commas or spaces separate the items of a list.
+func setDefault(f *pflag.Flag, value string) error {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return list.Replace(strings.Fields(strings.ReplaceAll(value, ",", " ")))
+	}
+	return f.Value.Set(value)
+}
+
+// selectedContext returns the context that --context names, or else the current one. It returns an empty context if
+// there is neither, if --context is empty, or if the command does not use contexts.
+func selectedContext(cmd *cobra.Command) (savedContext, error) {
+	f := cmd.Flags().Lookup("context")
+	if f == nil || f.Changed && f.Value.String() == "" {
+		return savedContext{}, nil
+	}
+	c, err := readUserConfig(cmd.Context())
+	if err != nil {
+		return savedContext{}, err
+	}
+	name := cmp.Or(f.Value.String(), c.Current)
+	if name == "" {
+		return savedContext{}, nil
+	}
+	return c.named(name)
+}
+
+// describeDefaults adds the environment variables to the flags' help, and adds --context to each command that has such
+// a flag. It covers cmd and all commands below it.
+func describeDefaults(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		describeDefaults(sub)
+	}
+	hasDefaults := false
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if variable := variableFor(f.Name); variable != "" {
+			f.Usage += " (default $" + variable + ")"
+			hasDefaults = true
+		}
+	})
+	if hasDefaults && cmd.Annotations[IgnoresContext] == "" {
+		cmd.Flags().String("context", "", "saved context to use instead of the current one (see quorate context)")
+		_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // It fails only if the flag is missing.
+	}
+}

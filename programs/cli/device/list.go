@@ -1,0 +1,124 @@
+package device
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	listTimeout  = 20 * time.Second // for each node
+	maxListBytes = 4 << 20
+)
+
+func newList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List devices by vendor, holder, batch, status, algorithm or expiry",
+		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters.
+
+The list is reported by the node and is not verified. It comes from the index of the node's web console, which can be
+behind the log. Use "quorate status" to verify the status of a device.
+
+The command prints one page. If there are more, it prints the value of --before-index that selects the next page.`,
+		Example: `  quorate device list --vendor acme-cells --status revoked
+  quorate device list --holder op-one --expires-before 2030-01-01 --json`,
+	}
+	var remote cli.Remote
+	flags := cmd.Flags()
+	flags.String("vendor", "", "name of the organisation that published the devices")
+	flags.String("holder", "", "name of the organisation that holds the devices")
+	flags.String("batch", "", "id of the batch that the devices were published in")
+	flags.String("status", "", "good, suspended, revoked, retired or expired")
+	flags.String("algorithm", "", "algorithm of the devices' current keys, such as P-256 or ML-DSA-44")
+	cli.TimeFlag(cmd, new(time.Time), "expires-after", "earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
+	cli.TimeFlag(cmd, new(time.Time), "expires-before", "list only devices that expire before this date or time")
+	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
+	flags.Uint64("before-index", 0, "list only devices that were first published before this log index")
+	return cli.Query(cmd, &remote, func(cmd *cobra.Command, c *client.Client, _ []string) (*console.Inventory, error) {
+		query := url.Values{"before": {flags.Lookup("before-index").Value.String()}}
+		for _, name := range []string{"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit"} {
+			query.Set(name, flags.Lookup(name).Value.String())
+		}
+		return fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
+	}, func(w io.Writer, page *console.Inventory) error { return printInventory(w, cmd.ErrOrStderr(), page) })
+}
+
+// fetchInventory returns the answer of the first node that has one.
+func fetchInventory(ctx context.Context, h *http.Client, nodes []string, path string) (*console.Inventory, error) {
+	var errs []error
+	for a := range failover.Ask(ctx, failover.New(len(nodes), 0), 0, func(ctx context.Context, node int) (*console.Inventory, error) {
+		return inventoryAt(ctx, h, strings.TrimRight(nodes[node], "/")+path)
+	}) {
+		if a.Err == nil {
+			return a.Value, nil
+		}
+		if code, _ := reason.CodeOf(a.Err); code == reason.BadFilter {
+			return nil, input.Usage(a.Err)
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", client.RedactURL(nodes[a.Node]), a.Err))
+	}
+	return nil, errors.Join(errs...)
+}
+
+func inventoryAt(ctx context.Context, h *http.Client, address string) (*console.Inventory, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := h.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, problem.Read(resp)
+	}
+	page := new(console.Inventory)
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxListBytes)).Decode(page); err != nil {
+		return nil, fmt.Errorf("reading the device list: %w", err)
+	}
+	return page, nil
+}
+
+// printInventory prints the table to out, and what else the user should know to notes.
+func printInventory(out, notes io.Writer, page *console.Inventory) error {
+	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "ALGORITHM", "EXPIRES", "LOG INDEX", "BATCH")
+	for _, d := range page.Devices {
+		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Algorithm, d.Expires.Format(time.DateOnly), d.LogIndex, d.Batch)
+	}
+	if err := table.Print(out); err != nil {
+		return err
+	}
+	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n", len(page.Devices), page.Total)
+	for _, name := range slices.Sorted(maps.Keys(page.Algorithms)) {
+		fmt.Fprintf(notes, "Matching devices with %s keys: %d.\n", name, page.Algorithms[name])
+	}
+	if page.Next != 0 {
+		fmt.Fprintln(notes, "For the next page, add --before-index", page.Next)
+	}
+	if page.Behind > 0 {
+		fmt.Fprintf(notes, "The node's index is %d log entries behind, so recent changes may be missing.\n", page.Behind)
+	}
+	return nil
+}

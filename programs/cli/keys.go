@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"crypto"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/spf13/cobra"
+)
+
+// NewKeyFile describes a key to generate, as the files NAME.key and NAME.pub.
+type NewKeyFile struct {
+	Name   string // the path without .key or .pub
+	Kind   profile.KeyKind
+	URI    string // if set, NAME.key refers to this existing key, and none is generated
+	OrFile bool   // the key goes into the file if a token cannot keep its algorithm
+}
+
+// A GeneratedKey is a key that [GenerateKeys] has written.
+type GeneratedKey struct {
+	Private string `json:"private"` // path of the private key
+	Public  string `json:"public"`  // path of the public key
+	ID      string `json:"key_id"`  // SHA-256 of the SubjectPublicKeyInfo, in hex
+	// External is true if the private key's file only refers to a key in a module or an agent.
+	External bool `json:"external"`
+}
+
+// AdminKeyFiles describes the keys admin-1 to admin-n in dir. n is the value of an --admins flag.
+func AdminKeyFiles(dir string, n int) (files []NewKeyFile, _ error) {
+	if n < 1 || n > 16 {
+		return nil, input.Usage(fmt.Errorf("--admins %d is out of range: use 1 to 16", n))
+	}
+	for i := range n {
+		files = append(files, NewKeyFile{Name: filepath.Join(dir, fmt.Sprint("admin-", i+1)), Kind: profile.P256})
+	}
+	return files, nil
+}
+
+// GenerateKeys generates keys and creates their directories. If any of the files exists, it generates none. token
+// is the value of [TokenFlag].
+func GenerateKeys(token string, files ...NewKeyFile) (keys []GeneratedKey, _ error) {
+	for _, f := range files {
+		for _, path := range []string{f.Name + ".key", f.Name + ".pub"} {
+			if _, err := os.Lstat(path); err == nil {
+				return nil, input.Usage(fmt.Errorf("%s already exists; no keys were generated", path))
+			}
+		}
+	}
+	for _, f := range files {
+		if err := os.MkdirAll(filepath.Dir(f.Name), 0o700); err != nil {
+			return nil, input.Usage(err)
+		}
+		key, err := f.create(token)
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		spki, err := ca.SPKI(key.Public())
+		if err != nil {
+			return nil, err
+		}
+		if err := input.WriteNamed(f.Name+".pub", input.EncodePublic(spki)); err != nil {
+			return nil, err
+		}
+		keys = append(keys, GeneratedKey{f.Name + ".key", f.Name + ".pub", fmt.Sprintf("%x", ledger.Sum(spki)), keystore.Reference(f.Name+".key") != ""})
+	}
+	return keys, nil
+}
+
+// create writes NAME.key.
+func (f NewKeyFile) create(token string) (crypto.Signer, error) {
+	path := f.Name + ".key"
+	if f.URI != "" {
+		return keystore.Refer(path, f.URI)
+	}
+	if token != "" {
+		if key, err := keystore.CreateIn(token, path, f.Kind); !errors.Is(err, errors.ErrUnsupported) || !f.OrFile {
+			return key, err
+		}
+	}
+	return keystore.Create(path, f.Kind)
+}
+
+// TokenFlag adds --pkcs11 to a command that generates keys.
+func TokenFlag(cmd *cobra.Command, token *string) {
+	cmd.Flags().StringVar(token, "pkcs11", "", "generate the keys in the token with this PKCS#11 `URI`; the .key files then only refer to them")
+}
+
+// PrintKeys prints a table of generated keys.
+func PrintKeys(out io.Writer, keys []GeneratedKey) error {
+	table := NewTable("PRIVATE KEY", "KEY ID", "KEPT IN")
+	for _, k := range keys {
+		table.Add(k.Private, k.ID, map[bool]string{false: "the file", true: "a module"}[k.External])
+	}
+	return table.Print(out)
+}
+
+// CopyPublicKeys copies the public key files to dir, which can then be sent to others as a whole.
+func CopyPublicKeys(dir string, keys []GeneratedKey) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return input.Usage(err)
+	}
+	for _, k := range keys {
+		data, err := os.ReadFile(k.Public)
+		if err != nil {
+			return err
+		}
+		if err := input.WriteNamed(filepath.Join(dir, filepath.Base(k.Public)), data); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+package org
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+)
+
+func newLineList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List line keys with their limits and the quota that they have used",
+		Long: `List line keys. TODAY and TOTAL show the certificates that a key has published and its quota, as USED/QUOTA. The daily
+count restarts at 00:00 UTC. NOTES shows further limits, and the organisation's quota where that is lower.
+
+A key is "revoked" if it or its organisation was bulk-revoked. It then publishes only what the admins countersign.
+
+Registrations and revocations are verified against the log. The used quota and the completeness of the list are
+reported by the node and are not verified.`,
+		Example: "  quorate line list --org acme-cells",
+	}, []string{"KEY", "ORGANISATION", "STATUS", "NAMESPACES", "PROFILES", "TODAY", "TOTAL", "NOTES"}, listLineKeys)
+}
+
+func newServiceKeyList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list [--org NAME]",
+		Short: "List service keys with their rights, quotas and dates",
+		Long: `List service keys. TODAY and TOTAL show the certificates that a key has issued and its quota, as USED/QUOTA. NOTES
+shows what the key may call. "quorate contract roles" lists its roles.
+
+Registrations and revocations are verified against the log. The used quota, what a key may call and the completeness of
+the list are reported by the node and are not verified.`,
+		Example: "  quorate service-key list --org op-one",
+	}, []string{"KEY", "ORGANISATION", "STATUS", "RIGHTS", "TODAY", "TOTAL", "NOTES"}, listServiceKeys)
+}
+
+// A listedKey is a line key or a service key.
+type listedKey struct {
+	*wire.LineKey
+	OwnerName      string      `json:"owner_name"`
+	NamespaceNames []string    `json:"namespace_names,omitempty"`
+	Status         string      `json:"status"` // active, pending, expired or revoked
+	UsedDay        uint64      `json:"used_day"`
+	UsedTotal      uint64      `json:"used_total"`
+	Revocation     *revocation `json:"bulk_revocation,omitempty"`
+}
+
+func (k *listedKey) today() string { return fmt.Sprintf("%d/%d", k.UsedDay, k.QuotaDay) }
+func (k *listedKey) total() string { return fmt.Sprintf("%d/%d", k.UsedTotal, k.QuotaTotal) }
+
+func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
+	var used ledger.Usage
+	if _, err := ledger.RecordsOf(l.Ctx, l.Client).Into(ledger.RecordUsage, k.ID[:], &used); err != nil {
+		return nil, fmt.Errorf("reading the quota of key %x: %w", k.ID, err)
+	}
+	x := &listedKey{LineKey: wire.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
+		Revocation: l.keyRevocation(&k.RegisteredKey)}
+	now := ledger.MillisOf(l.now)
+	if used.Day == now.Day() {
+		x.UsedDay = used.Published
+	}
+	switch {
+	case x.Revocation != nil:
+		x.Status = "revoked"
+	case now < k.Line.NotBefore:
+		x.Status = "pending"
+	case !k.Line.InForce(now):
+		x.Status = "expired"
+	}
+	return x, nil
+}
+
+func listLineKeys(l *selection) (rows []row, _ error) {
+	namespaces, err := l.Client.Namespaces(l.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := l.Client.LineKeys(l.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range keys {
+		if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 || !l.includes(k.Owner) {
+			continue
+		}
+		x, err := l.describeKey(&k)
+		if err != nil {
+			return nil, err
+		}
+		x.NamespaceNames = namespaceNames(k.Line.Namespaces, namespaces)
+		var notes []string
+		if limits := LineLimits(x.LineKey); limits != "" {
+			notes = append(notes, "only "+limits)
+		}
+		if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
+			notes = append(notes, fmt.Sprintf("organisation limit: %d per day, %d in total", o.QuotaDay, o.QuotaTotal))
+		}
+		if x.Revocation != nil {
+			notes = append(append(notes, x.Revocation.notes()...), countersignNote)
+		}
+		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), input.ProfileNames(x.Profiles), x.today(), x.total(),
+			strings.Join(notes, "; ")))
+	}
+	return rows, nil
+}
+
+func listServiceKeys(l *selection) (rows []row, _ error) {
+	keys, err := l.Client.LineKeys(l.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range keys {
+		if !k.Line.IsService() || !l.includes(k.Owner) {
+			continue
+		}
+		x, err := l.describeKey(&k)
+		if err != nil {
+			return nil, err
+		}
+		rights, err := l.Client.CallRights(l.Ctx, k.ID)
+		if err != nil {
+			return nil, fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
+		}
+		x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
+		var calls []string
+		for _, r := range rights {
+			x.Calls, calls = append(x.Calls, wire.CallRight(r)), append(calls, r.String())
+		}
+		notes := append(validity(x.LineKey), x.Revocation.notes()...)
+		if len(calls) > 0 {
+			notes = append(notes, "may call "+strings.Join(calls, " "))
+		}
+		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","), x.today(), x.total(), strings.Join(notes, "; ")))
+	}
+	return rows, nil
+}
+
+// LineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if
+// the key has none.
+func LineLimits(x *wire.LineKey) string {
+	var out, serials []string
+	for _, g := range x.Ranges {
+		serials = append(serials, fmt.Sprintf("%s:%d-%d", g.Prefix, g.Low, g.High))
+	}
+	if len(serials) > 0 {
+		out = append(out, "serials "+strings.Join(serials, ", "))
+	}
+	if !slices.Equal(x.Rights, ledger.RightNames(ledger.RightPublish|ledger.RightSuspend)) {
+		out = append(out, "the right to "+strings.Join(x.Rights, ", "))
+	}
+	return strings.Join(append(out, validity(x)...), "; ")
+}
+
+// validity describes the dates that limit a key.
+func validity(x *wire.LineKey) (out []string) {
+	if x.NotBefore != nil {
+		out = append(out, "from "+x.NotBefore.Format(time.RFC3339)+" on")
+	}
+	if x.Expires != nil {
+		out = append(out, "before "+x.Expires.Format(time.RFC3339))
+	}
+	return out
+}

@@ -1,0 +1,221 @@
+// Package org holds the commands that manage an organisation's keys, CAs and namespaces.
+package org
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/quota"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/offer"
+)
+
+// Group returns the commands that manage an organisation's keys, CAs and namespaces.
+func Group() cli.Group {
+	return cli.Group{Title: "Organisations:", Commands: []*cobra.Command{newKey(), signing.NewSign(), newLine(), newServiceKey(), newCA(), newCRL(), newOrg(), newNamespace()}}
+}
+
+func newOrg() *cobra.Command {
+	cmd := cli.Noun("org", "List organisations and manage your own",
+		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke())
+	cmd.Long = `The members admit and change organisations by vote; see "quorate gov propose". An organisation's admins change its admin
+keys without a vote. If the keys are lost, the members can replace them.`
+	return cmd
+}
+
+func newOrgList() *cobra.Command {
+	return listCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List organisations with their roles, quotas and allowances",
+		Long: `List organisations. ADMINS shows how many admins must sign, and how many there are. --json includes the ids of the
+organisations and of their admin keys.
+
+ALLOWANCE shows how much the organisation's fullest key or account has used, and how much it may add to the log in a
+day besides certificates and revocations. The keys of devices are left out. The members grant the allowance by vote.
+
+Registrations and bulk revocations are verified against the log. Later changes, the current status, the use and the
+completeness of the list are reported by the node and are not verified.`,
+		Example: "  quorate org list",
+	}, []string{"NAME", "LEGAL NAME", "STATUS", "ROLES", "ADMINS", "PROFILES", "QUOTA/DAY", "QUOTA TOTAL",
+		"ALLOWANCE", "NOTES"}, listOrganisations)
+}
+
+// A listedOrganisation is an organisation with its current settings.
+type listedOrganisation struct {
+	wire.Organisation
+	Status     string      `json:"status"`
+	Changed    bool        `json:"changed,omitempty"` // since its registration, as reported by the node
+	Revocation *revocation `json:"bulk_revocation,omitempty"`
+
+	Allowance     uint64 `json:"allowance_bytes"`      // the grant or the default, for each key and day
+	AllowanceUsed uint64 `json:"allowance_used_bytes"` // as reported by the node
+}
+
+func listOrganisations(l *selection) (rows []row, _ error) {
+	byName := func(a, b *client.Organisation) int { return strings.Compare(a.Name, b.Name) }
+	for _, o := range slices.SortedFunc(maps.Values(l.Orgs), byName) {
+		if !l.includes(o.ID) {
+			continue
+		}
+		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.BulkRevocations), Organisation: wire.Organisation{
+			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
+			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal,
+			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}}
+		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.OrgRecord, l.now)
+		if err != nil {
+			return nil, err
+		}
+		x.Allowance, x.AllowanceUsed = o.Allowance(), used
+		allowance := fmt.Sprintf("%d/%d MiB", used>>20, x.Allowance>>20)
+		for _, spki := range o.AdminKeys {
+			x.Admins = append(x.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
+		}
+		rows = append(rows, rowOf(x, o.Name, o.LegalName, x.Status, strings.Join(x.Roles, ","), fmt.Sprintf("%d of %d", o.AdminM, len(o.AdminKeys)),
+			input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, allowance,
+			strings.Join(append(changedNotes(o.Changed), x.Revocation.notes()...), "; ")))
+	}
+	return rows, nil
+}
+
+func newOrgAgree() *cobra.Command {
+	var org, out string
+	cmd := &cobra.Command{
+		Use:   "agree --org NAME --out FILE KEY",
+		Short: "Consent to becoming an admin of an organisation",
+		Long: `Sign your consent to becoming an admin, with your new private key KEY. The file that the command writes contains the
+public key and that signature. Send it to the current admins, who add it with "quorate org update". If they have lost
+their keys, send it to a member, who adds it with "quorate gov propose".`,
+		Example: "  quorate org agree --org acme-cells --out ann.admin ann.key",
+		Args:    cobra.ExactArgs(1),
+	}
+	cmd.Flags().StringVar(&org, "org", "", "the organisation, by its short name or id")
+	cmd.Flags().StringVar(&out, "out", "", "the file to write")
+	cli.Require(cmd, "org", "out")
+	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, paths []string) (*cli.Summary, error) {
+		o, err := (&offer.Registry{Ctx: cmd.Context(), Client: c}).Organisation(org)
+		if err != nil {
+			return nil, err
+		}
+		key, spki, err := input.ReadSigner(paths[0])
+		if err != nil {
+			return nil, err
+		}
+		sig, err := key.SignCOSE(ledger.AdminMessage(o.ID, spki))
+		if err != nil {
+			return nil, input.Usage(err)
+		}
+		if err := input.WriteNamed(out, governance.AdminFile{Organisation: o.ID.String(), SPKI: spki, Alg: key.Alg(), Possession: sig}.Encode()); err != nil {
+			return nil, err
+		}
+		id := fmt.Sprintf("%x", key.KeyID())
+		return cli.Summarise(map[string]string{"file": out, "key_id": id, "organisation": o.ID.String()},
+			"Wrote %s. Key %s agrees to be an admin of %s (%s).", out, id, o.Name, o.ID), nil
+	}, cli.ShowSummary)
+}
+
+func newOrgUpdate() *cobra.Command {
+	var org string
+	var needed, of uint64
+	var add, remove []string
+	cmd := &cobra.Command{
+		Use:   "update --org NAME --needed M --of N [--add FILE]... [--remove KEY]... (--signer ADMIN... | --offer FILE)",
+		Short: "Change an organisation's admin keys",
+		Long: `Add or remove admin keys, and set how many of them must sign. The current admins sign the change. Each new admin first
+runs "quorate org agree". A removed key can never be added again.
+
+--needed and --of state the result that you expect. The node reports the current keys without proof, and a key that it
+left out would be removed. The command therefore stops if the new number of admins differs from --of.`,
+		Example: `  quorate key public admin-3.key > admin-3.pub
+  quorate org update --org acme-cells --needed 2 --of 3 --add ann.admin --remove admin-3.pub \
+    --signer admin-1.key --signer admin-2.key`,
+	}
+	f := cmd.Flags()
+	f.StringVar(&org, "org", "", "the organisation, by its short name or id")
+	f.Uint64Var(&needed, "needed", 0, "how many admins must sign after the change")
+	f.Uint64Var(&of, "of", 0, "how many admins there are after the change")
+	f.StringArrayVar(&add, "add", nil, `an admin to add, as a file from "quorate org agree"; may be repeated`)
+	f.StringArrayVar(&remove, "remove", nil, "an admin key to remove, as a key id or a public key file; may be repeated")
+	cli.Require(cmd, "org")
+	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), func(h *signing.Session, _ []string) (*cli.Summary, error) {
+		if needed == 0 || needed > of {
+			return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; --needed must be at least 1 and at most --of", needed, of))
+		}
+		o, err := h.Organisation(org)
+		if err != nil {
+			return nil, err
+		}
+		c := ledger.OrganisationChange{Organisation: o.ID, AdminM: needed}
+		if c.Admins, err = nextAdmins(o.ID, &o.OrgRecord, add, remove); err != nil {
+			return nil, err
+		}
+		if n := len(c.Admins); uint64(n) != of {
+			return nil, input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with quorate org list --json", o.Name, n, of))
+		}
+		if err := h.Confirm("%s will require %d of %d admins. A removed key can never be added again.", o.Name, needed, of); err != nil {
+			return nil, err
+		}
+		index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
+		if err != nil {
+			return nil, err
+		}
+		return cli.Summarise(map[string]any{"log_index": index, "organisation": o.ID.String(), "admins": of, "admins_needed": needed},
+			"changed  %s requires %d of %d admins from log index %d", o.Name, needed, of, index), nil
+	})
+}
+
+// nextAdmins returns an organisation's admin keys after a change.
+func nextAdmins(id ledger.OrgID, rec *ledger.OrgRecord, add, remove []string) (out []ledger.Admin, err error) {
+	gone := map[ledger.Hash]string{}
+	for _, r := range remove {
+		key, err := input.KeyNamed(r)
+		if err != nil {
+			return nil, err
+		}
+		gone[key] = r
+	}
+	for _, spki := range rec.AdminKeys {
+		if _, removed := gone[ledger.Sum(spki)]; removed {
+			delete(gone, ledger.Sum(spki))
+			continue
+		}
+		out = append(out, ledger.Admin{SPKI: spki, Possession: []byte{}})
+	}
+	for _, r := range gone {
+		return nil, input.Usage(fmt.Errorf("%s is not an admin key of %s", r, rec.Name))
+	}
+	for _, path := range add {
+		a, err := governance.ReadAdmin(id, path)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, a)
+	}
+	return slices.Clip(out), nil
+}
+
+func newOrgRevoke() *cobra.Command {
+	return revokeCommand(&cobra.Command{
+		Use:   "revoke [--from-index INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) NAME",
+		Short: "Suspend an organisation and revoke the certificates that it published",
+		Long: `Revoke every certificate that an organisation published at log index --from-index or later, and suspend the organisation until
+the members reactivate it. The revocations cannot be undone. The organisation's admins sign, or the governance keys of a
+quorum of members.`,
+		Example: "  quorate org revoke --from-index 120 --signer admin-1.key --signer admin-2.key acme-cells",
+	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
+		o, err := h.Organisation(name)
+		if err != nil {
+			return nil, nil, err
+		}
+		return o.ID[:], []ledger.OrgID{o.ID}, nil
+	})
+}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// Remote holds the flags of commands that talk to nodes.
+type Remote struct {
+	Cmd       *cobra.Command
+	Nodes     []string
+	Policy    string
+	Channel   string
+	Proof     string        // path of an additional channel's proof
+	reader    string        // the key that reads a private channel
+	readerKey ledger.Signer // once it is open
+	wait      time.Duration
+	MaxAge    time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
+}
+
+// Flags adds the flags to a command.
+func (r *Remote) Flags(cmd *cobra.Command) {
+	r.Cmd = cmd
+	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
+	cmd.Flags().StringVar(&r.Policy, "policy", "", policyHelp)
+	_ = cmd.Flags().SetAnnotation("policy", asksNodes, nil) // It fails only if the flag is missing.
+	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust policy is for that (default: the policy's channel)")
+	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
+	r.ReaderFlag(cmd)
+	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
+}
+
+// ReaderFlag adds only the flag --reader.
+func (r *Remote) ReaderFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.reader, "reader", "", "key that may read a private channel")
+}
+
+// ReaderKey returns the key of --reader, or nil.
+func (r *Remote) ReaderKey() (_ ledger.Signer, err error) {
+	if r.reader != "" && r.readerKey == nil {
+		r.readerKey, _, err = input.ReadSigner(r.reader)
+	}
+	return r.readerKey, err
+}
+
+// Client returns a client for the channel that the flags select. If that is not the trust policy's own channel, Client
+// first verifies the channel's proof.
+func (r *Remote) Client() (*client.Client, error) {
+	cfg, err := r.clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Policy, err = input.ReadPolicy(r.Policy); err != nil {
+		return nil, err
+	}
+	cfg.Channel = ChannelOf(cfg.Policy.Origin)
+	c, err := client.New(cfg)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	f, err := r.additionalChannel(c)
+	if err != nil {
+		return nil, err
+	}
+	if f == nil {
+		return c, nil
+	}
+	return c.Of(f)
+}
+
+// clientConfig returns the client's settings from the flags, without the trust policy and the channel.
+func (r *Remote) clientConfig() (cfg client.Config, err error) {
+	if err := Needs(map[string]string{"node": strings.Join(r.Nodes, ""), "policy": r.Policy}); err != nil {
+		return cfg, err
+	}
+	cfg = client.Config{Nodes: r.Nodes, Wait: r.wait, MaxAge: r.MaxAge}
+	if cfg.Reader, err = r.ReaderKey(); err != nil {
+		return cfg, err
+	}
+	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
+		cfg.MaxAge, err = r.Cmd.Flags().GetDuration("max-age")
+	}
+	return cfg, err
+}
+
+// selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also returns
+// the channel's id. Neither is verified.
+func (r *Remote) selectedChannel() (name string, id ledger.Hash, err error) {
+	if r.Proof == "" {
+		return r.Channel, id, nil
+	}
+	raw, err := input.ReadSmall(r.Proof, ledger.MaxChannelProof)
+	if err != nil {
+		return "", id, err
+	}
+	proof, err := ledger.ParseChannelProof(raw)
+	if err != nil {
+		return "", id, reason.New(reason.ChannelProof, "%v", err)
+	}
+	id, config, err := proof.Genesis()
+	if err != nil {
+		return "", id, reason.New(reason.ChannelProof, "%v", err)
+	}
+	if r.Channel != "" && r.Channel != config.Channel {
+		return "", id, input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, config.Channel, r.Channel))
+	}
+	return config.Channel, id, nil
+}
+
+// additionalChannel verifies the channel that the flags select. It returns nil if that is the channel of c.
+func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
+	name, id, err := r.selectedChannel()
+	if err != nil {
+		return nil, err
+	}
+	if r.Proof == "" {
+		if name == "" || name == c.Name() {
+			return nil, nil
+		}
+		_, f, err := c.ChannelProof(r.Cmd.Context(), name)
+		if err == nil && f.Private {
+			return nil, input.Usage(fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
+				"name only its own nodes, and pass its own --policy or a --channel-proof", name))
+		}
+		return f, err
+	}
+	f, err := ReadChannelProof(r.Proof, c.Trust())
+	if err == nil {
+		return f, nil
+	}
+	// A trust policy that renews itself outlives the members who signed the proof.
+	if _, f, fetchErr := c.ChannelProof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
+		return f, nil
+	}
+	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, replace the file with quorate channel proof", r.Proof, err)
+}
+
+// FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.
+func FetchHealth(ctx context.Context, h *http.Client, node, below string) (*wire.HealthPage, error) {
+	// An unhealthy node sends the same page with status 503.
+	data, _, err := FetchPage(ctx, h, node, "/readyz"+below, 4<<20)
+	if err != nil {
+		return nil, err
+	}
+	var page wire.HealthPage
+	if err := json.Unmarshal(data, &page); err != nil {
+		return nil, fmt.Errorf("decoding the health report of %s: %w", client.RedactURL(node), err)
+	}
+	return &page, nil
+}
+
+// FetchPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
+func FetchPage(ctx context.Context, h *http.Client, node, path string, most int64) (data []byte, status int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%q is not the URL of a node", client.RedactURL(node))
+	}
+	resp, err := h.Do(req)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer resp.Body.Close()
+	data, err = io.ReadAll(io.LimitReader(resp.Body, most))
+	return data, resp.StatusCode, err
+}

@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// OthersWait is how long to wait for the other nodes after one has accepted a key's revocation. The revocation goes to
+// all nodes because that one could be dishonest, but a node that hangs must not block the command.
+const OthersWait = 5 * time.Second
+
+// KeyRevocationResult is one node's answer to a key that revokes itself.
+type KeyRevocationResult struct {
+	Node    string
+	Channel string // set if the node serves several channels
+	ledger.Verdict
+	Device string // a note if the device is proved to have moved to another key
+	Err    error
+}
+
+// Took reports whether the key is now revoked as compromised, according to the node.
+func (w KeyRevocationResult) Took() bool {
+	// AlreadyRevoked implies compromise here.
+	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked)
+}
+
+// From returns the node's URL, with the channel if the node serves several.
+func (w KeyRevocationResult) From() string {
+	if w.Channel == "" {
+		return w.Node
+	}
+	return w.Node + " (channel " + w.Channel + ")"
+}
+
+// describeRekeyed is like [DescribeNewKey], but takes a key id, and looks at the key's unproven records too.
+func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
+	get := ledger.RecordsOf(ctx, c)
+	records, err := ledger.UnprovenIDs(get, key)
+	if proven, failed := ledger.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {
+		records = append([]ledger.Hash{key}, records...)
+	}
+	for _, id := range records {
+		if more := DescribeNewKey(ctx, c, id, at); more != "" {
+			return more
+		}
+	}
+	return ""
+}
+
+// A KeyRevoker sends a key's revocation to one node, and calls report with the answer for each channel.
+type KeyRevoker func(ctx context.Context, report func(KeyRevocationResult))
+
+// KeyRevokers returns one KeyRevoker for each node. Without a policy, the answers are not verified.
+func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyRevoker, err error) {
+	if r.Policy != "" {
+		c, err := r.Client()
+		if err != nil {
+			return nil, err
+		}
+		nodes, err := c.PerNode()
+		for i, c := range nodes {
+			out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) {
+				w := KeyRevocationResult{Node: client.RedactURL(r.Nodes[i])}
+				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
+					w.Device = describeRekeyed(ctx, c, key, w.LogIndex)
+				}
+				report(w)
+			})
+		}
+		return out, err
+	}
+	if len(r.Nodes) == 0 {
+		return nil, Needs(map[string]string{"node": ""})
+	}
+	if r.Proof != "" {
+		return nil, input.Usage(errors.New("--channel-proof requires --policy"))
+	}
+	if _, err := client.New(client.Config{Nodes: r.Nodes}); err != nil {
+		return nil, input.Usage(err)
+	}
+	for _, node := range r.Nodes {
+		out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) { r.revokeOnChannels(ctx, node, of, report) })
+	}
+	return out, nil
+}
+
+// revokeOnChannels sends the revocation to the channel that the flags name, or else to every channel that the node serves.
+// The finder of a leaked key may not know on which channel it is published.
+func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.Compromise, report func(KeyRevocationResult)) {
+	names := []string{r.Channel}
+	if r.Channel == "" {
+		if served, err := servedAt(ctx, node); err == nil {
+			names = served
+		} // Otherwise use the client's default channel. A proxy may hide /readyz.
+	}
+	var all sync.WaitGroup
+	for _, name := range names {
+		all.Go(func() {
+			w := KeyRevocationResult{Node: client.RedactURL(node)}
+			if len(names) > 1 {
+				w.Channel = name
+			}
+			var c *client.Client
+			if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {
+				w.Verdict, w.Err = c.RevokeKey(ctx, of)
+			}
+			report(w)
+		})
+	}
+	all.Wait()
+}
+
+// servedAt returns the channels that a node reports that it serves.
+func servedAt(ctx context.Context, node string) ([]string, error) {
+	h, err := FetchHealth(ctx, outbound.Named(), node, "")
+	if err != nil {
+		return nil, err
+	}
+	names := []string{ChannelOf(h.Origin)}
+	for name := range h.Channels {
+		names = append(names, name)
+	}
+	if slices.Contains(names, "") || len(names) > 1+ledger.MaxChannels {
+		return nil, errors.New("the node does not report its channels")
+	}
+	return names, nil
+}
+
+// RevokeOnAllNodes runs all revokers concurrently and yields the answers as they arrive. It cancels the remaining ones
+// [OthersWait] after the first acceptance.
+func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRevocationResult] {
+	return func(yield func(KeyRevocationResult) bool) {
+		ctx, giveUp := context.WithCancel(ctx)
+		defer giveUp()
+		results, gone := make(chan KeyRevocationResult), make(chan struct{})
+		defer close(gone)
+		var all sync.WaitGroup
+		for _, t := range revokers {
+			all.Go(func() {
+				t(ctx, func(w KeyRevocationResult) {
+					select {
+					case results <- w:
+					case <-gone: // The caller has stopped iterating.
+					}
+				})
+			})
+		}
+		go func() {
+			all.Wait()
+			close(results)
+		}()
+		var rest *time.Timer
+		for w := range results {
+			if rest == nil && w.Took() {
+				rest = time.AfterFunc(OthersWait, giveUp)
+				defer rest.Stop()
+			}
+			if !yield(w) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,173 @@
+// Package cli holds what all commands share: the root command, exit codes, the flags that name nodes and the trust
+// policy, and the printing of results. The commands themselves are in its subpackages, one for each audience.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Exit codes of every command.
+const (
+	ExitYes     = 0
+	ExitNo      = 1 // refused, invalid, revoked, suspended
+	ExitUsage   = 2
+	ExitUnknown = 3 // indeterminate: status unchecked, unknown or stale, or interrupted
+	ExitNoNode  = 4 // no node answered, or all were busy
+)
+
+// defaultGOGC is the default of GOGC. Under load, a node mostly allocates short-lived memory. Garbage collection takes 5%
+// of its CPU time at GOGC=100, and 2% at 300 for twice the memory. GOMEMLIMIT still applies.
+const defaultGOGC = 200
+
+// Main runs root with the arguments of the process and returns the exit code. An interrupt cancels the command.
+func Main(root *cobra.Command) int {
+	ctx, stop := signal.NotifyContext(withUserConfigDir(context.Background()), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(defaultGOGC)
+	}
+	out := &stickyWriter{w: os.Stdout}
+	root.SetOut(out)
+	root.SetIn(&interruptibleReader{ctx: ctx, in: os.Stdin})
+	err := root.ExecuteContext(ctx)
+	if out.err != nil && (err == nil || errors.Is(err, out.err)) {
+		err = input.Usage(fmt.Errorf("cannot write the output: %w", out.err))
+	}
+	code, text := exitStatus(err, ctx.Err() != nil)
+	if text != "" {
+		fmt.Fprintln(os.Stderr, root.Name()+": "+text)
+	}
+	return code
+}
+
+// stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with 0. It
+// is safe for concurrent use.
+type stickyWriter struct {
+	mu  sync.Mutex
+	w   io.Writer
+	err error
+}
+
+func (o *stickyWriter) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.err != nil {
+		return 0, o.err
+	}
+	n, err := o.w.Write(p)
+	o.err = err
+	return n, err
+}
+
+// interruptibleReader is a reader that fails when its context ends, so that a command that waits for standard input can be
+// interrupted. It reads nothing before the first call of Read.
+type interruptibleReader struct {
+	ctx  context.Context
+	in   io.Reader
+	once sync.Once
+	come *io.PipeReader
+}
+
+func (i *interruptibleReader) Read(p []byte) (int, error) {
+	i.once.Do(func() {
+		r, w := io.Pipe()
+		i.come = r
+		context.AfterFunc(i.ctx, func() { w.CloseWithError(i.ctx.Err()) })
+		go func() {
+			_, err := io.Copy(w, i.in)
+			w.CloseWithError(err)
+		}()
+	})
+	return i.come.Read(p)
+}
+
+// exitStatus returns the exit code for a command's result, and the message to print. The message is empty if the command
+// has already printed its result.
+func exitStatus(err error, interrupted bool) (code int, text string) {
+	if err == nil {
+		return ExitYes, ""
+	}
+	// This is not the nodes' fault, although the client reports it that way.
+	if interrupted && errors.Is(err, context.Canceled) {
+		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; completed items are skipped or refused as duplicates."
+	}
+	code, quiet := ExitCode(err)
+	if quiet {
+		return code, ""
+	}
+	return code, Message(err)
+}
+
+// Exit is the exit code of a command that has already printed its result. Nothing more is printed for it.
+type Exit int
+
+func (v Exit) Error() string { return fmt.Sprintf("exit %d", int(v)) }
+
+// ExitCode returns the exit code for an error. quiet reports whether the command has already printed its result.
+func ExitCode(err error) (code int, quiet bool) {
+	if v, ok := errors.AsType[Exit](err); ok {
+		return int(v), true
+	}
+	if errors.Is(err, keystore.ErrUnavailable) {
+		return ExitNo, false // The module may return, so a service manager must try again.
+	}
+	if _, ok := errors.AsType[input.UsageError](err); ok {
+		return ExitUsage, false
+	}
+	if errors.Is(err, client.ErrNoNode) {
+		return ExitNoNode, false
+	}
+	c, ok := reason.CodeOf(err)
+	if !ok {
+		return ExitNo, false
+	}
+	switch c {
+	case reason.Stale, reason.FromTheFuture, reason.StatusNotChecked, reason.UnknownCertificate, reason.IndexNotCovered, reason.Timeout, reason.RevocationPending, reason.PolicyExpired, reason.NoEvidence:
+		return ExitUnknown, false
+	case reason.DIDNotFound:
+		return ExitUnknown, false
+	case reason.Busy, reason.Stopping, reason.Starting, reason.Internal, reason.RateLimited:
+		return ExitNoNode, false
+	case reason.BadPolicy, reason.PolicyBreaksQuorum, reason.BadCertificateFile:
+		return ExitUsage, false
+	}
+	return ExitNo, false
+}
+
+// Message returns an error's text for the terminal, followed by the explanation of its reason code if it has one.
+func Message(err error) string {
+	text := Printable(err.Error())
+	if c, ok := reason.CodeOf(err); ok {
+		return text + "\n  " + reason.Of(c).Sentence
+	}
+	return text
+}
+
+// Execute runs a command in this process. It returns the exit code and everything that the command printed.
+func Execute(ctx context.Context, root *cobra.Command, args ...string) (code int, output string) {
+	var text strings.Builder
+	out := &stickyWriter{w: &text}
+	root.SetArgs(args)
+	root.SetOut(out)
+	root.SetErr(out)
+	code, last := exitStatus(root.ExecuteContext(ctx), false)
+	out.mu.Lock()
+	defer out.mu.Unlock()
+	return code, text.String() + last
+}

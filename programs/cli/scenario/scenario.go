@@ -1,0 +1,78 @@
+// Package scenario holds the commands that offer the scenarios of package catalog.
+package scenario
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/programs/catalog"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/scenarios"
+)
+
+// Group returns the scenario command.
+func Group() cli.Group {
+	builder := scenarios.CLI{Connect: func(cmd *cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
+		var remote cli.Remote
+		remote.Flags(cmd)
+		return func() (*client.Client, *trustpolicy.Keeper, error) { return remote.RenewingClient("", nil) }
+	}}
+	var nouns []*cobra.Command
+	for _, s := range catalog.All() {
+		nouns = append(nouns, cli.Noun(s.Name, s.Summary, append([]*cobra.Command{newContract(s)}, s.Commands(builder)...)...))
+	}
+	return cli.Group{Title: "Applications:", Commands: []*cobra.Command{cli.Noun("scenario", "Use the ready-made applications", nouns...)}}
+}
+
+func newContract(s scenarios.Scenario) *cobra.Command {
+	names := slices.Sorted(maps.Keys(s.Contracts))
+	cmd := &cobra.Command{
+		Use:       "contract",
+		Short:     "Print the contract's source",
+		Long:      `Print the source of a contract, for "quorate contract deploy". Deploy it as ` + strings.Join(names, " or ") + ".",
+		Args:      cli.Args(cobra.MaximumNArgs(1)),
+		ValidArgs: names,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				args = names
+			}
+			source, ok := s.Contracts[args[0]]
+			if !ok || len(args) > 1 {
+				return input.Usage(fmt.Errorf("name one of the contracts: %s", strings.Join(names, ", ")))
+			}
+			_, err := io.WriteString(cmd.OutOrStdout(), source)
+			return err
+		},
+	}
+	words := "contract"
+	if len(names) > 1 {
+		cmd.Use, words = "contract NAME", "contract "+names[0]
+	}
+	cmd.Example = fmt.Sprintf("  quorate scenario %s %s > %s.star", s.Name, words, names[0])
+	return cmd
+}
+
+// Demos returns a subcommand of "quorate demo" for each scenario.
+func Demos() (commands []*cobra.Command) {
+	for _, s := range catalog.All() {
+		commands = append(commands, &cobra.Command{
+			Use:     s.Name,
+			Short:   s.Summary,
+			Long:    s.Summary + ".\n\nThe demo runs a temporary consortium of one member with generated data, and moves its clock forward.",
+			Example: "  quorate demo " + s.Name,
+			Args:    cli.Args(cobra.NoArgs),
+			RunE: func(cmd *cobra.Command, _ []string) error {
+				return catalog.Play(cmd.Context(), cmd.OutOrStdout(), s.Story)
+			},
+		})
+	}
+	return commands
+}

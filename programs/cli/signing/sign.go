@@ -1,0 +1,300 @@
+package signing
+
+import (
+	"cmp"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/offer"
+)
+
+// signFlags holds the flags of "quorate sign".
+type signFlags struct {
+	MainChannel
+	signers, keys, admins []string
+	out, contract         string
+	submit, offline       bool
+}
+
+// NewSign returns the command "quorate sign".
+func NewSign() *cobra.Command {
+	var f signFlags
+	cmd := &cobra.Command{
+		Use:   "sign [--signer KEY]... [--submit] FILE",
+		Short: "Review and sign an offer, a call, a member set or a draft",
+		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that you sign. With
+--signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A signature cannot be
+withdrawn. The command recognises five kinds of file.
+
+An offer comes from --offer or quorate recover plan. The signature is added to the file. Once every key has signed,
+anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the earlier
+signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an operation, or
+if a device has replaced the key that the offer revokes.
+
+A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
+Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
+
+A member set comes from quorate member change. Only a member that is new or has new keys signs it, with the governance
+key that it has in the new set, and with --keys. The other members sign by voting.
+
+A consortium's draft comes from quorate bootstrap draft. Each member signs with its governance key, compares the id with
+the other members over a separate channel, such as the telephone, and returns the --out file to the author.
+
+A channel's draft comes from quorate channel draft, and also needs --main. If the main channel's members have changed,
+give --node and --policy. For a private channel, sign with the new governance key, and consent with as many --admin keys
+as your organisation requires. To keep those keys apart, sign once for each, and return all the files.
+
+The command signs a member set or a draft only if you hold every key that it gives to you, because anyone with a
+substituted key could act in your name. It looks next to the governance key and in each --keys directory.`,
+		Example: `  quorate sign stolen.offer
+  quorate sign --signer admin-1.key --offline stolen.offer
+  quorate sign --submit stolen.offer
+  quorate sign --signer device.key --contract parking booking.call
+  quorate sign --signer ca-e-keys/governance.key --keys ca-e-keys next
+  quorate sign --signer keys/governance.key --out ca-b.sig q.draft
+  quorate sign --signer keys/governance.key --main q/genesis.block --out ca-a.sig b2b.draft`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(_ *cobra.Command, args []string) error { return f.run(args[0]) },
+	}
+	f.Flags(cmd)
+	cli.JSONFlag(cmd)
+	x := cmd.Flags()
+	x.StringArrayVar(&f.signers, "signer", nil, "the key to sign with, as a file or a KMS URI; may be repeated for an offer or a call")
+	x.StringArrayVar(&f.keys, "keys", nil, "directory of the member's own keys, of which the public halves suffice; may be repeated")
+	x.StringArrayVar(&f.admins, "admin", nil, "an admin key of the organisation on the main channel; may be repeated")
+	x.StringVar(&f.out, "out", "", "file to write the signature of a draft to")
+	x.StringVar(&f.contract, "contract", "", "the contract that a call must be for")
+	x.BoolVar(&f.submit, "submit", false, "submit the offer to the ledger")
+	x.BoolVar(&f.offline, "offline", false, "do not contact any node")
+	return cli.YesFlag(cmd)
+}
+
+// run finds the kind of a file from its form. Drafts are CBOR maps, member sets are CBOR arrays, and the others are PEM.
+func (f *signFlags) run(path string) error {
+	const cborArray, cborMap = 4, 5 // major types (RFC 8949 section 3.1)
+	data, err := input.ReadSmall(path, offer.MaxSize)
+	if err != nil {
+		return err
+	}
+	if f.offline {
+		f.Nodes, f.Policy = nil, ""
+	}
+	var result any
+	switch block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); {
+	case len(data) > 0 && data[0]>>5 == cborMap:
+		result, err = f.signDraft(path)
+	case len(data) > 0 && data[0]>>5 == cborArray:
+		result, err = f.signMemberSet(path, data)
+	case block != nil && block.Type == "QUORATE CALL":
+		result, err = f.signCall(path)
+	default:
+		return f.signOffer(path)
+	}
+	if err != nil || !cli.WantsJSON(f.Cmd) {
+		return err
+	}
+	return cli.PrintJSON(f.Cmd.OutOrStdout(), result)
+}
+
+// expect checks that the flags fit the kind of file. To sign, the user must give the flags in required, and may give those
+// in optional. These flags show which kind the user expects, so that a file of another kind is refused even with --yes.
+func (f *signFlags) expect(kind string, required, optional []string) error {
+	for _, name := range []string{"submit", "main", "admin", "keys", "out", "contract"} {
+		switch given := f.Cmd.Flags().Changed(name); {
+		case given && !slices.Contains(required, name) && !slices.Contains(optional, name):
+			return input.Usage(fmt.Errorf("the file is %s, to which --%s does not apply", kind, name))
+		case !given && slices.Contains(required, name) && len(f.signers) > 0:
+			return input.Usage(fmt.Errorf("--%s is missing; the file is %s", name, kind))
+		case given && slices.Contains(required, name) && len(f.signers) == 0:
+			return input.Usage(errors.New("--signer is missing"))
+		}
+	}
+	return nil
+}
+
+// review returns the writer for what a signature would cover. With --json, the result takes its place.
+func (f *signFlags) review() io.Writer { return cli.TextOut(f.Cmd.OutOrStdout(), cli.WantsJSON(f.Cmd)) }
+
+func (f *signFlags) confirm(what string) error {
+	return cli.DemandConfirmation(f.Cmd, "You are about to sign this %s. A signature cannot be withdrawn.", what)
+}
+
+// governanceKey returns the only signer, and the directories in which its member keeps its keys.
+func (f *signFlags) governanceKey() (ledger.Signer, bootstrap.OwnKeys, error) {
+	if len(f.signers) > 1 {
+		return nil, nil, input.Usage(errors.New("each member signs separately; give only one --signer"))
+	}
+	key, _, err := input.ReadSigner(f.signers[0])
+	return key, bootstrap.OwnKeysOf(f.signers[0], f.keys...), err
+}
+
+func (f *signFlags) signOffer(path string) (err error) {
+	if f.offline && f.submit {
+		return input.Usage(errors.New("--submit needs a node, so it cannot be combined with --offline"))
+	}
+	var c *client.Client
+	if f.submit || len(f.Nodes) > 0 {
+		if c, err = f.Client(); err != nil {
+			return err
+		}
+	}
+	r, err := OpenReview(f.Cmd, c, path)
+	if errors.Is(err, client.ErrNoNode) && !f.submit {
+		return fmt.Errorf("%w; use --offline to continue without names", err)
+	}
+	if err := cmp.Or(err, f.expect("an offer", nil, []string{"submit"})); err != nil {
+		return err
+	}
+	keys, err := input.ReadSigners(f.signers)
+	if err != nil {
+		return err
+	}
+	r.Show()
+	if len(keys) > 0 {
+		if err := r.Check(keys); err != nil {
+			return err
+		}
+		if err := f.confirm("offer"); err != nil {
+			return err
+		}
+		if err := r.Sign(keys); err != nil {
+			return err
+		}
+	}
+	if f.submit {
+		_, err = r.Submit()
+		return err
+	}
+	return r.Finish()
+}
+
+func (f *signFlags) signCall(path string) (*cli.Summary, error) {
+	file, err := ReadCallFile(path)
+	if err := cmp.Or(err, f.expect("a call", []string{"contract"}, nil)); err != nil {
+		return nil, err
+	}
+	if len(f.signers) > 0 && file.Call.Contract != f.contract {
+		return nil, input.Usage(fmt.Errorf("the call is for the contract %q, not %q", file.Call.Contract, f.contract))
+	}
+	shown, err := describeCall(file)
+	if err != nil {
+		return nil, err
+	}
+	if err := cli.ShowSummary(f.review(), shown); err != nil || len(f.signers) == 0 {
+		return shown, err
+	}
+	keys, err := OpenKeys(f.signers)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.confirm("call"); err != nil {
+		return nil, err
+	}
+	shown, err = WriteCallFile(path, file, keys)
+	return shown, f.done(path, err)
+}
+
+func (f *signFlags) signMemberSet(path string, data []byte) (*governance.MemberSet, error) {
+	link, set, err := governance.ParseMemberFile(data)
+	if err := cmp.Or(err, f.expect("a member set", []string{"keys"}, nil)); err != nil {
+		return nil, err
+	}
+	w, shown := f.review(), governance.DescribeMemberSet(set)
+	for _, m := range shown.Members {
+		cli.PrintLine(w, "member     %d %s", m.Number, m.Name)
+		PrintKeys(w, len("member set"), m.Keys)
+	}
+	if fmt.Fprintln(w, shown.Summary()); len(f.signers) == 0 {
+		return shown, nil
+	}
+	key, own, err := f.governanceKey()
+	if err != nil {
+		return nil, err
+	}
+	m, err := bootstrap.MemberOf(set, key)
+	if err == nil {
+		err = own.CheckMember(m)
+	}
+	if err == nil {
+		err = f.confirm("member set")
+	}
+	if err != nil {
+		return nil, err
+	}
+	signature, err := ledger.SignMemberSet(link.Document, key)
+	if err != nil {
+		return nil, err
+	}
+	link.Signatures = ledger.JoinSignatures(link.Signatures, []ledger.MemberSignature{signature})
+	return shown, f.done(path, governance.WriteMemberFile(path, *link))
+}
+
+func (f *signFlags) signDraft(path string) (*Draft, error) {
+	d, err := bootstrap.ParseDraft(path)
+	if err == nil {
+		err = f.checkDraft(d)
+	}
+	if err != nil {
+		return nil, err
+	}
+	shown, err := DescribeDraft(d, f.out)
+	if err != nil {
+		return nil, err
+	}
+	if err := ShowDraft(f.review(), shown); err != nil || len(f.signers) == 0 {
+		return shown, err
+	}
+	key, own, err := f.governanceKey()
+	if err == nil {
+		err = own.CheckSigner(d, key)
+	}
+	if err != nil {
+		return nil, err
+	}
+	admins, err := input.ReadSigners(f.admins)
+	if err == nil {
+		err = f.confirm("draft")
+	}
+	if err != nil {
+		return nil, err
+	}
+	signature, err := d.Sign(key, admins...)
+	if err != nil {
+		return nil, err
+	}
+	return shown, f.done(f.out, input.WriteNamed(f.out, ledger.Encode(signature)))
+}
+
+// checkDraft checks the flags for a draft, and checks the draft of an additional channel against the main channel.
+func (f *signFlags) checkDraft(d *ledger.ChannelDraft) error {
+	required := []string{"out"}
+	if d.Main == (ledger.Hash{}) {
+		return f.expect("the draft of a consortium", required, []string{"keys"})
+	}
+	if d.Consortium().Private {
+		required = append(required, "admin")
+	}
+	if err := f.expect("the draft of a channel", required, []string{"main", "keys", "admin"}); err != nil {
+		return err
+	}
+	return f.CheckDraft(d)
+}
+
+// done reports that a signature is in a file, unless err says that writing it failed.
+func (f *signFlags) done(path string, err error) error {
+	if err == nil {
+		cli.PrintLine(f.review(), "Signed. The signature is in %s.", path)
+	}
+	return err
+}

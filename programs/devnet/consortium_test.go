@@ -1,0 +1,58 @@
+package devnet
+
+import (
+	"bytes"
+	"crypto/x509"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+)
+
+// TestResponderKeysInMemberSet checks that each member signs responses with the responder key in the member set.
+func TestResponderKeysInMemberSet(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "q")
+	g, err := bootstrap.ReadGenesisFile("", 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := bootstrap.Create(dir, g, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	c, err := Open(dir, bootstrap.QuietLog())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	ders, err := bootstrap.ReadResponders(filepath.Join(dir, bootstrap.ResponderName))
+	if err != nil || len(ders) != len(c.Set.Members) {
+		t.Fatalf("%d certificates, %v", len(ders), err)
+	}
+	for i, m := range c.Set.Members {
+		cert, err := x509.ParseCertificate(ders[i])
+		if err != nil || !bytes.Equal(cert.RawSubjectPublicKeyInfo, m.Keys[ledger.KeyResponder]) {
+			t.Errorf("%s: %v", m.Name, err)
+		}
+		keys, err := member.ReadKeys(filepath.Join(dir, "orgs", m.Name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// A key that differs from the member set's is refused before the member starts.
+		other := m
+		other.Keys = map[uint64][]byte{}
+		for p, k := range m.Keys {
+			other.Keys[p] = k
+		}
+		other.Keys[ledger.KeyResponder] = m.Keys[ledger.KeyTLS]
+		if _, err := keys.ResponderIn(&other); err == nil {
+			t.Errorf("%s: accepted a responder key that is not in the member set", m.Name)
+		}
+		if spki, err := ca.SPKI(keys.Responder.Public()); err != nil || !bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
+			t.Errorf("%s signs with another key: %v", m.Name, err)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+// Package devnettest runs the development consortium inside a test's process.
+package devnettest
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/member"
+)
+
+// A Net is a running consortium with the organisations that "quorate up" creates.
+type Net struct {
+	Dir     string   // has the layout of "quorate up --dir"
+	Policy  string   // path of the trust policy
+	Nodes   []string // the members' URLs
+	Client  *client.Client
+	Members []*member.Member
+}
+
+// Start runs a new consortium until the test ends. One member is enough for most tests, and much faster than four.
+func Start(t testing.TB, members int) *Net {
+	t.Helper()
+	return StartWithClock(t, members, member.Clock)
+}
+
+// StartWithClock is like Start, with a clock for the members and the client. The clock must start at the real time.
+func StartWithClock(t testing.TB, members int, now func() time.Time) *Net {
+	t.Helper()
+	n := &Net{Dir: filepath.Join(t.TempDir(), "q")}
+	n.Policy = filepath.Join(n.Dir, bootstrap.PolicyName)
+	genesis, err := bootstrap.ReadGenesisFile("", members)
+	testkit.Check(t, err)
+	testkit.Check(t, bootstrap.Create(n.Dir, genesis, time.Now()))
+	consortium, err := devnet.Open(n.Dir, bootstrap.QuietLog())
+	testkit.Check(t, err)
+	consortium.Now = now
+	n.Members, err = consortium.Start(context.Background(), "127.0.0.1:0")
+	testkit.Check(t, err)
+	t.Cleanup(func() { testkit.Check(t, member.StopAll(n.Members)) })
+	for _, m := range n.Members {
+		n.Nodes = append(n.Nodes, m.URL)
+	}
+	policy, err := input.ReadPolicy(n.Policy)
+	testkit.Check(t, err)
+	n.Client, err = client.New(client.Config{Nodes: n.Nodes, Policy: policy, Now: now})
+	testkit.Check(t, err)
+	return n
+}
+
+// Signer returns the key in orgs/ORG/FILE, for example "acme-cells" and "line.key".
+func (n *Net) Signer(t testing.TB, org, file string) ledger.Signer {
+	t.Helper()
+	signer, _, err := input.ReadSigner(filepath.Join(n.Dir, "orgs", org, file))
+	testkit.Check(t, err)
+	return signer
+}
+
+// Publish generates a small cell of acme-cells and publishes its certificate. The serial must start with "ACME-".
+func (n *Net) Publish(t testing.TB, serial string) Device {
+	t.Helper()
+	p, _ := profile.ByName("small-cell")
+	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	testkit.Check(t, err)
+	der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
+		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second),
+		Rand: rand.Reader})
+	testkit.Check(t, err)
+	channel, err := n.Client.Channel(t.Context())
+	testkit.Check(t, err)
+	publisher := &client.Publisher{Client: n.Client, Signer: n.Signer(t, "acme-cells", "line.key"), Profile: 1, Now: time.Now}
+	outcomes, err := publisher.Publish(t.Context(), channel, []client.Item{{Name: serial, DER: der}})
+	testkit.Check(t, err)
+	if o := outcomes[0]; o.Found == nil {
+		t.Fatalf("%s was not published: %v, %v", serial, o.Code, o.Err)
+	}
+	return Device{Key: key, DER: der, Found: outcomes[0].Found}
+}
+
+// A Device is a published self-issued certificate with its key and receipt.
+type Device struct {
+	Key crypto.Signer
+	DER []byte
+	*client.Found
+}
+
+// StartPrivate runs the private channel "b2b" until the test ends. op-one is its only member, and op-two another of its
+// organisations. The client reads with op-one's service key.
+func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
+	t.Helper()
+	p := &Net{Dir: filepath.Join(t.TempDir(), "b2b")}
+	p.Policy = filepath.Join(p.Dir, bootstrap.PolicyName)
+	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Dir, p.Dir, []byte(`{"channel": "b2b", "private": true, "organisations": [
+		{"name": "op-one", "legal_name": "One", "roles": ["member"], "admins": 1, "admins_needed": 1, "service_key": true},
+		{"name": "op-two", "legal_name": "Two", "roles": ["vendor"], "admins": 1, "admins_needed": 1, "service_key": true, "line_keys": 1,
+		 "profiles": ["iot"], "serial_prefixes": ["TWO-"]}]}`), now)
+	testkit.Check(t, err)
+	p.Members, err = channel.Start(context.Background(), "127.0.0.1:0")
+	testkit.Check(t, err)
+	t.Cleanup(func() { testkit.Check(t, member.StopAll(p.Members)) })
+	p.Nodes = devnet.URLs(p.Members)
+	p.Client, err = client.New(client.Config{Nodes: p.Nodes, Channel: "b2b", Policy: channel.Set.PolicyUntil(0, 0), Now: now,
+		Reader: p.Signer(t, "op-one", "service.key")})
+	testkit.Check(t, err)
+	return p
+}

@@ -1,0 +1,92 @@
+// Package operatorstest runs the development consortium with the operators' services inside a test's process.
+//
+// It imports every component of a service. A component's tests that use it must therefore be in an external test package.
+package operatorstest
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/operator"
+)
+
+// A Net is a running consortium with the services that "quorate up" starts.
+type Net struct {
+	*devnettest.Net
+	OpOne, OpTwo Operator
+}
+
+// An Operator is a running service with clients for it.
+type Operator struct {
+	*operators.Operator
+	Roots *x509.CertPool // has its root certificate
+	HTTP  *http.Client   // trusts Roots
+	Admin *admin.Client
+}
+
+// Start runs a new consortium and its services until the test ends. One member is enough for most tests.
+func Start(t testing.TB, members int) *Net {
+	t.Helper()
+	return StartOn(t, devnettest.Start(t, members))
+}
+
+// StartOn runs the services of a consortium until the test ends.
+func StartOn(t testing.TB, consortium *devnettest.Net, adjust ...func(*operator.Config)) *Net {
+	t.Helper()
+	n := &Net{Net: consortium}
+	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	running, err := operators.Start(t.Context(), n.Dir, n.Nodes, log, adjust...)
+	testkit.Check(t, err)
+	t.Cleanup(func() { testkit.Check(t, operators.Stop(running)) })
+	n.OpOne, n.OpTwo = withClients(t, running[0]), withClients(t, running[1])
+	return n
+}
+
+func withClients(t testing.TB, running *operators.Operator) Operator {
+	t.Helper()
+	o := Operator{Operator: running, Roots: x509.NewCertPool()}
+	chain := running.Env.Issuer.Chain()
+	o.Roots.AddCert(chain[len(chain)-1])
+	o.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: o.Roots}}, Timeout: time.Minute}
+	t.Cleanup(o.HTTP.CloseIdleConnections)
+	var err error
+	o.Admin, err = admin.Open(running.AdminFile())
+	testkit.Check(t, err)
+	return o
+}
+
+// Admins returns as many of an organisation's admin keys as it requires.
+func (n *Net) Admins(t testing.TB, org string) []ledger.Signer {
+	t.Helper()
+	return []ledger.Signer{n.Signer(t, org, "admin-1.key"), n.Signer(t, org, "admin-2.key")}
+}
+
+// Deliver publishes a small cell of acme-cells and transfers it to an operator, which can then enrol it.
+func (n *Net) Deliver(t testing.TB, serial string, to Operator) devnettest.Device {
+	t.Helper()
+	device := n.Publish(t, serial)
+	record, err := n.Client.DeviceOf(t.Context(), device.DER)
+	testkit.Check(t, err)
+	transfer := ledger.Transfer{Target: record.Key, Previous: record.LastEvent, To: to.Env.Organisation.ID}
+	n.Operate(t, ledger.OpTransfer, transfer, append(n.Admins(t, "acme-cells"), n.Admins(t, to.Name)...)...)
+	return device
+}
+
+// Operate submits one operation, and fails the test unless the ledger accepts it.
+func (n *Net) Operate(t testing.TB, op ledger.Op, args any, signers ...ledger.Signer) {
+	t.Helper()
+	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone, time.Now(), signers...)
+	testkit.Check(t, err)
+	if code := result.Verdicts[0].Code; !code.OK() {
+		t.Fatalf("the ledger refused the operation: %s", code)
+	}
+}

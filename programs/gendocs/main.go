@@ -1,0 +1,159 @@
+// Command gendocs writes the documentation of the quorate command from its help texts.
+//
+//	go run ./programs/gendocs man DIR         a man page for each command; SOURCE_DATE_EPOCH sets the date
+//	go run ./programs/gendocs reference FILE  the command reference, in Markdown
+package main
+
+import (
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/programs/cli/tree"
+)
+
+func main() {
+	var err error
+	switch args := os.Args[1:]; {
+	case len(args) == 2 && args[0] == "man":
+		err = writeManPages(tree.New(), args[1])
+	case len(args) == 2 && args[0] == "reference":
+		err = os.WriteFile(args[1], []byte(reference(tree.New())), 0o644)
+	default:
+		err = errors.New("usage: gendocs man DIR | reference FILE")
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func writeManPages(root *cobra.Command, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	// The man page generator reads help texts as Markdown.
+	for _, c := range documented(root) {
+		c.Long, c.DisableAutoGenTag = markdown(c.Long), true
+		c.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = markdown(f.Usage) })
+	}
+	return doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Quorate", Manual: "Quorate Manual"}, dir)
+}
+
+// documented returns cmd and all visible commands below it, each before its subcommands.
+func documented(cmd *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{cmd}
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() {
+			all = append(all, documented(sub)...)
+		}
+	}
+	return all
+}
+
+// markdown converts a help text to Markdown. An indented paragraph becomes a code block.
+func markdown(help string) string {
+	escape := strings.NewReplacer("<", `\<`, "*", `\*`, "|", `\|`)
+	paragraphs := strings.Split(help, "\n\n")
+	for i, p := range paragraphs {
+		if strings.HasPrefix(p, "  ") {
+			paragraphs[i] = "```\n" + p + "\n```"
+		} else {
+			paragraphs[i] = escape.Replace(p)
+		}
+	}
+	return strings.Join(paragraphs, "\n\n")
+}
+
+// reference returns the Markdown page that describes all commands.
+func reference(root *cobra.Command) string {
+	var page strings.Builder
+	page.WriteString("# Command reference\n\n<!-- Generated from the help texts by `go generate ./cmd/quorate`. Do not edit. -->\n\n")
+	page.WriteString("This page has the same text as `quorate COMMAND --help`. [cli.md](cli.md) explains contexts and exit codes.\n\n")
+
+	var commands []*cobra.Command
+	for _, group := range append(slices.Clone(root.Groups()), &cobra.Group{Title: "Other commands:"}) {
+		var links []string
+		for _, cmd := range root.Commands() {
+			if cmd.GroupID == group.ID && cmd.IsAvailableCommand() && cmd.Name() != "completion" {
+				links = append(links, fmt.Sprintf("[%s](#quorate-%[1]s)", cmd.Name()))
+				commands = append(commands, documented(cmd)...)
+			}
+		}
+		fmt.Fprintf(&page, "- **%s** %s\n", group.Title, strings.Join(links, ", "))
+	}
+
+	shared := sharedFlags(commands)
+	page.WriteString("\n## Shared flags\n\nMany commands take these flags.\n\n" + strings.Join(shared, ""))
+	for _, cmd := range commands {
+		describeCommand(&page, cmd, shared)
+	}
+	return page.String()
+}
+
+// sharedFlags returns the descriptions of the flags that many commands have in identical form, sorted by name.
+func sharedFlags(commands []*cobra.Command) (shared []string) {
+	const many = 12
+	uses := map[string]int{}
+	for _, cmd := range commands {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			item := describeFlag(f)
+			if uses[item]++; uses[item] == many && !f.Hidden {
+				shared = append(shared, item)
+			}
+		})
+	}
+	slices.Sort(shared)
+	return shared
+}
+
+// describeCommand writes the section of one command. It only names the flags that are in shared.
+func describeCommand(page *strings.Builder, cmd *cobra.Command, shared []string) {
+	heading, text := "##", cmd.Long
+	if cmd.Parent().HasParent() {
+		heading = "###"
+	}
+	if text == "" {
+		text = cmd.Short + "."
+	}
+	fmt.Fprintf(page, "\n%s %s\n\n", heading, cmd.CommandPath())
+	if cmd.Use != cmd.Name() {
+		fmt.Fprintf(page, "`%s`\n\n", strings.TrimSuffix(cmd.UseLine(), " [flags]"))
+	}
+	fmt.Fprintln(page, markdown(text))
+
+	var own, common []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		switch item := describeFlag(f); {
+		case f.Hidden:
+		case slices.Contains(shared, item):
+			common = append(common, "`--"+f.Name+"`")
+		default:
+			own = append(own, item)
+		}
+	})
+	if len(common) > 0 {
+		own = append(own, "- [Shared flags](#shared-flags): "+strings.Join(common, ", ")+"\n")
+	}
+	if len(own) > 0 {
+		page.WriteString("\n" + strings.Join(own, ""))
+	}
+	if cmd.Example != "" {
+		fmt.Fprintf(page, "\n```sh\n%s\n```\n", strings.TrimPrefix(strings.ReplaceAll(cmd.Example, "\n  ", "\n"), "  "))
+	}
+}
+
+// describeFlag returns a flag's item in a Markdown list.
+func describeFlag(f *pflag.Flag) string {
+	kind, usage := pflag.UnquoteUsage(f)
+	if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+		usage += " (default " + f.DefValue + ")"
+	}
+	return fmt.Sprintf("- `%s`: %s\n", strings.TrimSpace("--"+f.Name+" "+kind), markdown(usage))
+}

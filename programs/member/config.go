@@ -1,0 +1,362 @@
+package member
+
+import (
+	"bytes"
+	"cmp"
+	"crypto"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+)
+
+// Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are relative
+// to the file's directory. Unknown fields are rejected. A field without a default is required.
+type Config struct {
+	// Settings are those of every daemon. The default log level of a node is warn.
+	daemon.Settings
+
+	// Member is this member's name. Only one node may run under a name at a time.
+	Member string `json:"member,omitempty"`
+
+	// Replica makes the node a replica. It then has no member, peers or further channels, and only responder.key in Keys.
+	Replica *ReplicaConfig `json:"replica,omitempty"`
+
+	// Genesis is the path of the signed genesis block. It determines the consortium, so pin it with Channel.
+	Genesis string `json:"genesis"`
+
+	// Channel is the channel id that the genesis block must have, as 64 hex digits. By default any block is accepted.
+	Channel string `json:"channel,omitempty"`
+
+	// Data is the node's data directory, which "quorate init" or "quorate recover" creates. Its parent must exist on
+	// the same file system. Never copy an old one back, because the member could then contradict what it has signed.
+	Data string `json:"data"`
+
+	// Keys is the directory of log.key, cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode 0600.
+	// During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the member.
+	Keys string `json:"keys"`
+
+	// Responder is the PEM file of this member's OCSP responder certificate. The node creates it if it is missing, and
+	// renews it halfway through its 7 days. Clients pin the certificate or its key.
+	Responder string `json:"responder"`
+
+	// OCSP holds the settings of the OCSP responder.
+	OCSP OCSPConfig `json:"ocsp,omitzero"`
+
+	// Listen is the host:port for clients. It serves HTTP, or HTTPS with the setting tls. Only a private channel
+	// authenticates its clients. Port 0 picks a free port.
+	Listen string `json:"listen"`
+
+	// ListenPeers is the host:port for the other members, which connect by mutual TLS 1.3 with the keys of the current
+	// member set. A sole member omits it.
+	ListenPeers string `json:"listen_peers,omitempty"`
+
+	// Peers maps the name of each other member to its peer address. The member's own entry is ignored, so all members
+	// can share one table. A sole member omits it.
+	Peers map[string]string `json:"peers,omitempty"`
+
+	// Channels is the directory in which "quorate channel join" creates a subdirectory for each further channel. By
+	// default the node runs no further channels. As with Data, never copy an old one back.
+	Channels string `json:"channels,omitempty"`
+
+	// MainNodes are the URLs of the main channel's nodes, from which a private channel's node relays proofs. MainChannel is
+	// that channel's name, by default "main".
+	MainNodes   []string `json:"main_nodes,omitempty"`
+	MainChannel string   `json:"main_channel,omitempty"`
+
+	// URLs are those at which readers reach a private channel's node. It accepts only tokens that name one of them. The
+	// default is the IP address and port of the connection.
+	URLs []string `json:"urls,omitempty"`
+
+	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node
+	// allows 512 in total.
+	FollowersPerAddress int `json:"followers_per_address,omitempty"`
+
+	// NoConsole turns off the web console, its index and "quorate device list" on this node. The default is false.
+	NoConsole bool `json:"no_console,omitempty"`
+
+	// ReadConfig derives the remaining fields from the files named above.
+	GenesisBlock []byte            `json:"-"`
+	Set          *ledger.MemberSet `json:"-"`
+	ChannelID    ledger.Hash       `json:"-"`
+	keys         *nodeKeys
+	genesis      ledger.Consortium
+	mainNodes    []ledger.Reader
+	hosts        []string
+}
+
+// ReadMemberConfig is like [ReadConfig], but refuses a replica's configuration.
+func ReadMemberConfig(path string) (*Config, error) {
+	c, err := ReadConfig(path)
+	if err == nil && c.Replica != nil {
+		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; see docs/guides/replica.md", path))
+	}
+	return c, err
+}
+
+// ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
+func ReadConfig(path string) (*Config, error) {
+	c := new(Config)
+	if err := daemon.ReadConfig(path, c); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Check implements daemon.File. It also resolves the paths, and reads the genesis block and the keys.
+func (c *Config) Check() error {
+	for _, f := range []struct {
+		name  string
+		value *string
+	}{{"genesis", &c.Genesis}, {"data", &c.Data}, {"keys", &c.Keys}, {"responder", &c.Responder}} {
+		if *f.value == "" {
+			return fmt.Errorf("%s is missing", f.name)
+		}
+		*f.value = filepath.Clean(c.Path(*f.value))
+	}
+	c.Channels, c.Log = c.Path(c.Channels), cmp.Or(c.Log, "warn")
+	type setting struct {
+		name  string
+		check func() error
+	}
+	role := []setting{{"member", c.checkMember}, {"keys", c.checkKeys}, {"listen_peers", c.checkListenPeers}, {"peers", c.checkPeers}}
+	if c.Replica != nil {
+		role = []setting{{"replica", c.checkReplica}}
+	}
+	for _, f := range slices.Concat([]setting{{"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"data", c.checkData}}, role,
+		[]setting{{"listen", func() error { return daemon.CheckAddress(c.Listen) }}, {"followers_per_address", c.checkFollowers},
+			{"ocsp", func() error { return c.OCSP.check(c.Dir) }}}) {
+		if err := f.check(); err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
+		}
+	}
+	return c.checkPrivate()
+}
+
+func (c *Config) checkFollowers() error {
+	if c.FollowersPerAddress < 0 || c.FollowersPerAddress > api.MaxFollowers {
+		return fmt.Errorf("%d is out of range: use 1 to %d", c.FollowersPerAddress, api.MaxFollowers)
+	}
+	return nil
+}
+
+func (c *Config) checkGenesis() (err error) {
+	if c.GenesisBlock, err = os.ReadFile(c.Genesis); err != nil {
+		return err
+	}
+	first, err := NewChannelOf(c.GenesisBlock)
+	if err != nil {
+		return err
+	}
+	c.Set, c.ChannelID, c.genesis = first.Set, first.ID, first.genesis
+	return nil
+}
+
+func (c *Config) checkChannel() error {
+	if c.Channel != "" && c.Channel != hex.EncodeToString(c.ChannelID[:]) {
+		return fmt.Errorf("the genesis block has a different channel id, %x", c.ChannelID)
+	}
+	return nil
+}
+
+func (c *Config) checkMember() error {
+	// The member need not be in the genesis block, because it may have joined later.
+	if !ledger.ValidName(c.Member) {
+		return fmt.Errorf("%q is not a valid member name", c.Member)
+	}
+	if c.SoleMember() && c.Set.Members[0].Name != c.Member {
+		return fmt.Errorf("%q is not among the members %v", c.Member, c.Set.Names())
+	}
+	return nil
+}
+
+func (c *Config) checkData() error {
+	parent := filepath.Dir(c.Data)
+	info, err := os.Stat(parent)
+	if err == nil && !info.IsDir() {
+		err = fmt.Errorf("%s is not a directory", parent)
+	}
+	return err
+}
+
+func (c *Config) checkKeys() (err error) {
+	for _, purpose := range nodePurposes {
+		now, next := bootstrap.KeyFiles(c.Keys, purpose)
+		for _, path := range []string{now, next} {
+			if err := checkKeyMode(path); err != nil && (path == now || !errors.Is(err, os.ErrNotExist)) {
+				return err
+			}
+		}
+	}
+	c.keys, err = ReadKeys(c.Keys)
+	return err
+}
+
+func checkKeyMode(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && (!info.Mode().IsRegular() || info.Mode().Perm() != 0o600) {
+		return fmt.Errorf("%s has mode %v; it must be a regular file with mode 0600", filepath.Base(path), info.Mode())
+	}
+	return err
+}
+
+// CheckGenesisKeys checks that an initial member's keys match the genesis block, so that init does not create a data
+// directory that can never start. It accepts any member that is not in the genesis block.
+func (c *Config) CheckGenesisKeys() error {
+	row := c.Set.ByName(c.Member)
+	if row == nil {
+		return nil
+	}
+	keys := map[uint64]crypto.Signer{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block,
+		ledger.KeyMLDSA: c.keys.mldsa}
+	for _, purpose := range nodePurposes {
+		if keys[purpose] == nil {
+			continue
+		}
+		if spki, err := ca.SPKI(keys[purpose].Public()); err != nil || !bytes.Equal(spki, row.Keys[purpose]) {
+			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s", bootstrap.MemberKeys[purpose], c.Keys, c.Member)
+		}
+	}
+	return nil
+}
+
+// Name returns the member's name, or "replica".
+func (c *Config) Name() string { return cmp.Or(c.Member, replicaName) }
+
+// SoleMember reports whether the consortium was created with only one member.
+func (c *Config) SoleMember() bool { return len(c.Set.Members) == 1 }
+
+func (c *Config) checkListenPeers() error {
+	if !c.SoleMember() {
+		return checkPeerAddress(c.ListenPeers)
+	}
+	if c.ListenPeers != "" {
+		return errors.New("remove it, because the consortium has one member")
+	}
+	return nil
+}
+
+func (c *Config) checkPeers() error {
+	names := c.Set.Names()
+	for name, addr := range c.Peers {
+		if !ledger.ValidName(name) {
+			return fmt.Errorf("%q is not a valid member name", name)
+		}
+		if addr == "" && slices.Contains(names, name) {
+			continue // an initial member that has left
+		}
+		if err := checkPeerAddress(addr); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if host, _, _ := net.SplitHostPort(addr); host == "" {
+			return fmt.Errorf("%s: %q has no host", name, addr)
+		}
+	}
+	for _, name := range names {
+		if _, ok := c.Peers[name]; !ok && name != c.Member {
+			return fmt.Errorf("the address of %s is missing; use \"\" for a member that has left", name)
+		}
+	}
+	return nil
+}
+
+// checkPeerAddress checks that addr has the form host:port, with a port that other members can know.
+func checkPeerAddress(addr string) error {
+	if _, port, err := net.SplitHostPort(addr); err == nil && strings.Trim(port, "0") == "" {
+		return fmt.Errorf("address %s: invalid port %q", addr, port)
+	}
+	return daemon.CheckAddress(addr)
+}
+
+// certificate returns this member's responder certificate for key, and renews it if necessary. It never replaces a
+// certificate for a foreign key, because the configured path may be someone else's file.
+func (c *Config) certificate(now time.Time, key crypto.Signer) ([]byte, error) {
+	cert, err := c.readResponder()
+	if err != nil {
+		return nil, err
+	}
+	spki, err := ca.SPKI(key.Public())
+	if err != nil {
+		return nil, fmt.Errorf("responder: %w", err)
+	}
+	if cert != nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) && cert.NotAfter.After(now.Add(bootstrap.ResponderRenew)) && !cert.NotBefore.After(now) {
+		return cert.Raw, nil
+	}
+	der, err := bootstrap.ResponderCertificate(key, c.Name(), now)
+	if err != nil {
+		return nil, fmt.Errorf("responder: %w", err)
+	}
+	if err := bootstrap.ReplaceFile(c.Responder, ca.EncodeCertificate(der)); err != nil {
+		return nil, fmt.Errorf("responder: %w", err)
+	}
+	return der, nil
+}
+
+// readResponder reads the responder certificate and checks that it has one of this member's keys. It returns nil if the
+// file does not exist.
+func (c *Config) readResponder() (*x509.Certificate, error) {
+	ders, err := bootstrap.ReadResponders(c.Responder)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("responder: %s: %w", c.Responder, err)
+	case len(ders) != 1:
+		return nil, fmt.Errorf("responder: %s holds %d certificates; it must hold only this member's", c.Responder, len(ders))
+	}
+	cert, err := x509.ParseCertificate(ders[0])
+	if err != nil {
+		return nil, fmt.Errorf("responder: %s: %w", c.Responder, err)
+	}
+	for _, key := range []crypto.Signer{c.keys.Responder, c.keys.more.Responder} {
+		if key == nil {
+			continue
+		}
+		if spki, err := ca.SPKI(key.Public()); err == nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
+			return cert, nil
+		}
+	}
+	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, move the file away and the node will create a new one", c.Responder)
+}
+
+// MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
+// it is missing.
+func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
+	cert, err := c.readResponder()
+	if err == nil && cert == nil {
+		_, err = c.certificate(Clock(), c.keys.Responder)
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return cfg, err // A full disk is not a usage error, because a later start may succeed.
+	}
+	if err != nil {
+		return cfg, input.Usage(err)
+	}
+	cfg = MemberConfig{Name: c.Name(), Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
+		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
+		MainNodes: c.mainNodes, hosts: c.hosts, Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
+	if c.Replica != nil {
+		cfg.replica, err = c.openReplica(cfg.Log)
+		return cfg, err
+	}
+	if !c.SoleMember() {
+		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
+			return cfg, fmt.Errorf("listen_peers: %w", err)
+		}
+	}
+	return cfg, nil
+}

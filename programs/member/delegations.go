@@ -1,0 +1,171 @@
+package member
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// delegations accepts the responder certificates that a channel's CAs upload, for the responder at the channel's
+// address.
+type delegations struct {
+	listener *listener
+	dir      string // the channel's data directory
+	reader   ledger.Reader
+}
+
+// Delegate implements api.Delegations.
+func (d *delegations) Delegate(ctx context.Context, der []byte) (*wire.Delegated, error) {
+	d.listener.delegating.Lock() // A responder that was rebuilt meanwhile would miss the certificate.
+	defer d.listener.delegating.Unlock()
+	r := d.listener.answers
+	cert, err := ocsp.ParseDelegated(der, r.cfg.Keys.Responder.Public(), r.now())
+	if err != nil {
+		return nil, err
+	}
+	issuer, err := issuerOf(ctx, d.reader, cert)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.store(d.dir, issuer, cert); err != nil {
+		return nil, err
+	}
+	id := ledger.Sum(cert.Raw)
+	return &wire.Delegated{Certificate: hex.EncodeToString(id[:]), Expires: cert.NotAfter}, nil
+}
+
+// issuerOf finds the registered CA that issued a certificate.
+func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate) (*x509.Certificate, error) {
+	for rec, err := range reader.Records(ctx, ledger.RecordCA, nil, nil) {
+		var registered ledger.CARecord
+		if err == nil {
+			err = ledger.Decode(rec.Value, &registered)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(registered.Name, cert.RawIssuer) {
+			continue
+		}
+		entry, err := reader.Entry(ctx, registered.LogIndex)
+		if err != nil {
+			return nil, err
+		}
+		done, ok := ledger.OperationIn(entry).(*ledger.CA)
+		if !ok {
+			return nil, fmt.Errorf("log entry %d does not register a CA", registered.LogIndex)
+		}
+		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && ca.CheckSignatureFrom(cert, issuer) == nil {
+			return issuer, nil
+		}
+	}
+	return nil, reason.New(reason.DelegationIssuer, "its issuer is %s", cert.Issuer)
+}
+
+// store stores a responder certificate from a CA, and then starts to use it. After a crash before the file is renamed,
+// the CA has received no answer and retries. After a later crash, the next start uses the file.
+func (r *responder) store(dir string, issuer, cert *x509.Certificate) error {
+	r.renewing.Lock()
+	defer r.renewing.Unlock()
+	current, now, name := r.current.Load(), r.now(), layout.DelegationOf(issuer)
+	if i := issuerNamed(current.issuers, name); i >= 0 {
+		existing, err := x509.ParseCertificate(current.issuers[i].Responder)
+		switch {
+		case err != nil: // There is no certificate yet.
+		case existing.Equal(cert):
+			return nil
+		case existing.NotAfter.After(cert.NotAfter):
+			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s", existing.NotAfter.Format(time.RFC3339))
+		}
+	}
+	if err := durablefs.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
+		return err
+	}
+	if err := durablefs.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
+		return err
+	}
+	for _, answers := range append(slices.Collect(maps.Values(current.byChannel)), current.Responder) {
+		if err := answers.Delegate(ocsp.Issuer{Certificate: issuer.Raw, Responder: cert.Raw}); err != nil {
+			return err
+		}
+	}
+	r.cfg.Log.Info("received a responder certificate from a CA", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
+	next := *current
+	next.issuers = r.delegated(current.issuers, now)
+	r.current.Store(&next)
+	return nil
+}
+
+// issuerNamed returns the index of the CA whose delegation file has the given name, or -1.
+func issuerNamed(issuers []ocsp.Issuer, name string) int {
+	return slices.IndexFunc(issuers, func(x ocsp.Issuer) bool {
+		c, err := ca.ParseIssuer(x.Certificate)
+		return err == nil && layout.DelegationOf(c) == name
+	})
+}
+
+// delegated returns issuers together with the certificates that CAs have uploaded. If a CA has both kinds, the one that
+// expires later wins. Certificates for a previous responder key are skipped. An expired certificate is kept for
+// ocsp.MaxDelegation, so that the node keeps warning about it.
+func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issuer {
+	issuers = slices.Clone(issuers)
+	spki, err := ca.SPKI(r.cfg.Keys.Responder.Public())
+	if err != nil {
+		return issuers // No certificate can match an unsupported key.
+	}
+	for _, x := range r.from {
+		files, err := os.ReadDir(filepath.Join(x.dir, layout.Delegations))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			r.cfg.Log.Warn("cannot read a CA's responder certificate", "err", err)
+		}
+		for _, f := range files {
+			name := path.Join(layout.Delegations, f.Name())
+			if strings.HasSuffix(name, layout.Temporary) {
+				continue
+			}
+			d, cert, err := readDelegation(x.dir, name)
+			if err != nil {
+				r.cfg.Log.Warn("cannot read a CA's responder certificate", "file", filepath.Join(x.dir, name), "err", err)
+				continue
+			}
+			if now.After(cert.NotAfter.Add(ocsp.MaxDelegation)) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
+				continue
+			}
+			i := issuerNamed(issuers, name)
+			if i < 0 {
+				issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
+			} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil || existing.NotAfter.Before(cert.NotAfter) {
+				issuers[i].Responder = d.Responder
+			}
+		}
+	}
+	return issuers
+}
+
+func readDelegation(dir, name string) (*layout.Delegation, *x509.Certificate, error) {
+	raw, err := durablefs.Read(vfs.Default, filepath.Join(dir, name), layout.MaxDelegation)
+	if err != nil {
+		return nil, nil, err
+	}
+	return layout.ParseDelegation(name, raw)
+}

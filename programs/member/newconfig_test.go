@@ -1,0 +1,31 @@
+package member
+
+import (
+	"testing"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+)
+
+func TestNewConfig(t *testing.T) {
+	addresses := map[string]bootstrap.Addresses{
+		"a": {Peer: "a.example:1", Client: "192.0.2.1:2"},
+		"b": {Peer: "[::1]:3", Client: "localhost:4"},
+		"c": {Peer: "c.example:5"},
+	}
+	for member, want := range map[string][2]string{"a": {":1", ":2"}, "b": {"[::1]:3", "localhost:4"}, "c": {":5", "127.0.0.1:8440"}} {
+		c := NewConfig(member, ledger.Hash{}, addresses)
+		if (c.Monitor != "") != (member == "a") {
+			t.Errorf("%s has the monitor %q", member, c.Monitor)
+		}
+		if c.Channels == "" {
+			t.Errorf("%s cannot join a further channel", member)
+		}
+		if got := [2]string{c.ListenPeers, c.Listen}; got != want || c.Peers["a"] != "a.example:1" {
+			t.Errorf("%s listens on %v, want %v; peers %v", member, got, want, c.Peers)
+		}
+	}
+	if c := NewConfig("a", ledger.Hash{}, bootstrap.LoopbackAddresses([]string{"a"})); c.ListenPeers != "" || c.Peers != nil {
+		t.Errorf("a sole member has peers: %+v", c)
+	}
+}

@@ -1,0 +1,52 @@
+package member
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// checkPrivate checks the settings of a private channel's node, which must not show the channel to the network.
+func (c *Config) checkPrivate() error {
+	switch {
+	case !c.genesis.Private && len(c.MainNodes)+len(c.URLs) > 0:
+		return errors.New("main_nodes and urls are only for the node of a private channel")
+	case !c.genesis.Private:
+		return nil
+	case c.Monitor != "" && !isLoopback(c.Monitor):
+		return fmt.Errorf("monitor: %s would show the private channel's metrics to anybody; use a loopback address", c.Monitor)
+	case c.TLS == nil && len(c.TrustedProxies) == 0 && !isLoopback(c.Listen):
+		return fmt.Errorf("listen: %s would send the private channel unencrypted; set tls, or trusted_proxies behind a TLS proxy", c.Listen)
+	}
+	for _, text := range c.URLs {
+		u, err := url.Parse(text)
+		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			return fmt.Errorf("urls: %q is not a URL such as https://node.example:8440", text)
+		}
+		c.hosts = append(c.hosts, ledger.TokenHost(u))
+	}
+	quick := outbound.Named()
+	quick.Timeout = relayInterval
+	main, err := client.New(client.Config{Nodes: c.MainNodes, Channel: c.MainChannel, HTTP: quick})
+	if err != nil {
+		return fmt.Errorf("main_nodes: %w", err)
+	}
+	for _, node := range main.Each() {
+		c.mainNodes = append(c.mainNodes, node)
+	}
+	return nil
+}
+
+// isLoopback reports whether only this machine can reach an address.
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, _ := netip.ParseAddr(host)
+	return host == "localhost" || ip.IsLoopback() || strings.HasPrefix(address, "unix:")
+}

@@ -1,0 +1,158 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/client/relay"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/quota"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// A registry has the quotas and the expiries of a channel's organisations. Nodes report them, because a factory runs no
+// daemon. Each item is named CHANNEL/ORGANISATION, so that an organisation cannot add series by registering keys.
+type registry struct {
+	quotas   []daemon.Quota
+	expiries []daemon.Expiry
+}
+
+// monitor adds the member's quotas, expiries and disks to its metrics.
+func (m *Member) monitor() {
+	d := m.Daemon
+	d.Metrics.MustRegister(newHealthMetrics(m.Listeners.channels, d.Now), newResponderMetrics(m.Listeners.responders))
+	if m.cfg.replica == nil { // A replica has nothing that the members lack.
+		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_backup_timestamp_seconds",
+			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, func() float64 {
+			if info, err := os.Stat(filepath.Clean(m.cfg.Data) + BackupSuffix); err == nil {
+				return float64(info.ModTime().Unix())
+			}
+			return 0
+		}))
+	}
+	d.WatchDisk(m.cfg.Data)
+	d.WatchDisk(m.cfg.Channels)
+	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistries(ctx).quotas })
+	d.Expires(func(ctx context.Context) []daemon.Expiry {
+		items := m.readRegistries(ctx).expiries
+		for _, r := range m.Listeners.responders() {
+			items = append(items, r.expiries()...)
+		}
+		return items
+	})
+}
+
+// BackupSuffix turns the path of a data directory into that of an empty file, which each backup writes again.
+const BackupSuffix = ".backed-up"
+
+func (m *Member) readRegistries(ctx context.Context) (r registry) {
+	for _, c := range m.Listeners.channels() {
+		if n, _ := c.running(); n != nil {
+			if err := r.read(ctx, n, c.Name, m.cfg.Now()); err != nil && !errors.Is(err, ledger.ErrStopping) {
+				m.cfg.Log.Warn("cannot read the quotas and expiries for the metrics", "channel", c.Name, "err", err)
+			}
+		}
+	}
+	return r
+}
+
+// read adds the items of one channel. It leaves out what has expired or is revoked, because that stays on the ledger.
+func (r *registry) read(ctx context.Context, reader *node.Node, channel string, now time.Time) error {
+	get, orgs := ledger.RecordsOf(ctx, reader), map[ledger.OrgID]*ledger.OrgRecord{}
+	name := func(org *ledger.OrgRecord) string { return channel + "/" + org.Name }
+	add := func(quotas []daemon.Quota, err error) error {
+		r.quotas = append(r.quotas, quotas...)
+		return err
+	}
+	// The organisations are read first. The later passes skip every record whose owner is not in orgs.
+	err := eachRecord(ctx, reader, ledger.RecordOrg, func(id []byte, org *ledger.OrgRecord) error {
+		if org.State != ledger.OrgActive {
+			return nil
+		}
+		orgs[ledger.OrgID(id)] = org
+		return add(quota.OfOrganisation(get, ledger.OrgID(id), org, name(org), now))
+	})
+	if err != nil {
+		return err
+	}
+	for id, org := range orgs {
+		if err := add(quota.OfAllowances(ctx, reader, id, org, name(org), now)); err != nil {
+			return err
+		}
+	}
+	var record ledger.ChannelRecord
+	if _, err := get.Into(ledger.RecordChannel, nil, &record); err != nil {
+		return err
+	}
+	leader := daemon.Quota{Kind: "leader_bytes", Name: channel, Limit: state.ProposerAllowance}
+	for _, wasted := range record.Wasted {
+		leader.Used = max(leader.Used, wasted.At(ledger.MillisOf(now), leader.Limit))
+	}
+	r.quotas = append(r.quotas, leader)
+	chunks, err := relay.Needed(ctx, reader, now)
+	if err != nil {
+		return err
+	}
+	for _, chunk := range chunks {
+		r.expiries = append(r.expiries, daemon.Expiry{Kind: "imported_devices", Name: channel, At: (chunk.AsOf + ledger.ImportLifetime).Time(), Automatic: true})
+	}
+	cas, keys := map[ledger.OrgID][]*ledger.CARecord{}, map[ledger.OrgID]map[ledger.Hash]*ledger.RegisteredKey{}
+	lastCA := map[*ledger.OrgRecord]int64{} // A CA that has a successor needs no attention.
+	err = eachRecord(ctx, reader, ledger.RecordCA, func(_ []byte, ca *ledger.CARecord) error {
+		cas[ca.Owner], keys[ca.Owner] = append(cas[ca.Owner], ca), map[ledger.Hash]*ledger.RegisteredKey{}
+		if org := orgs[ca.Owner]; org != nil && ca.NotAfter > now.Unix() {
+			lastCA[org] = max(lastCA[org], ca.NotAfter)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for org, end := range lastCA {
+		r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_ca", Name: name(org), At: time.Unix(end, 0)})
+	}
+	err = eachRecord(ctx, reader, ledger.RecordRegistry, func(id []byte, key *ledger.RegisteredKey) error {
+		if own := keys[key.Owner]; own != nil {
+			own[ledger.Hash(id)] = key
+		}
+		org := orgs[key.Owner]
+		if org == nil || key.Line != nil && (key.Countersigned(org) || !key.Line.InForce(ledger.MillisOf(now))) {
+			return nil
+		}
+		if key.Line != nil && key.Line.Expires != 0 {
+			r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_key", Name: name(org), At: key.Line.Expires.Time()})
+		}
+		return add(quota.OfKey(get, ledger.Hash(id), key, name(org), now))
+	})
+	if err != nil {
+		return err
+	}
+	for id, org := range orgs {
+		r.quotas = append(r.quotas, quota.OfCAs(cas[id], keys[id], name(org), now)...)
+	}
+	return nil
+}
+
+// eachRecord decodes all records of a kind.
+func eachRecord[T any](ctx context.Context, reader ledger.Reader, kind ledger.RecordKind, f func(key []byte, value *T) error) error {
+	for record, err := range reader.Records(ctx, kind, nil, nil) {
+		value := new(T)
+		if err == nil {
+			err = ledger.Decode(record.Value, value)
+		}
+		if err == nil {
+			err = f(record.Key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

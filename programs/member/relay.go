@@ -1,0 +1,53 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate-pki/quorate/client/relay"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+const (
+	relayInterval = 5 * time.Second
+	relayTimeout  = time.Minute // for one node of the main channel in one round
+)
+
+// relayProofs keeps the imported devices of an additional channel current, until ctx ends. Each round starts at another
+// node of the main channel, so a node that withholds a revocation delays it by one round.
+func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...ledger.Reader) {
+	round := 0
+	daemon.Every(ctx, m.cfg.Log.With("channel", c.Name), "relay the main channel's proofs", relayInterval, func(ctx context.Context) (err error) {
+		round++
+		for i := range sources {
+			if err = m.relayTo(ctx, c, sources[(round+i)%len(sources)]); err == nil {
+				break
+			}
+		}
+		return err
+	})
+}
+
+// relayTo runs one round for a channel, and signs with the member's block key.
+func (m *Member) relayTo(ctx context.Context, c *Channel, main ledger.Reader) error {
+	n, _ := c.running()
+	if n == nil || c.genesis.MainSet == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	defer cancel()
+	row, err := rowNow(ctx, n, m.Name)
+	if err != nil || row == nil {
+		return err
+	}
+	key, spki := m.cfg.Keys.Block, row.Keys[ledger.KeyBlock]
+	if public, _ := ledger.Ed25519FromSPKI(spki); !public.Equal(key.Public()) && m.cfg.Keys.more.Block != nil {
+		key = m.cfg.Keys.more.Block
+	}
+	signer, err := ledger.NewSigner(key, spki)
+	if err != nil {
+		return err
+	}
+	return relay.Round(ctx, main, n, signer, m.cfg.Now())
+}

@@ -1,0 +1,213 @@
+package offer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A Directory holds the ledger's records of the ids that an offer contains. The zero value is for working offline: it
+// shows every id in hexadecimal.
+type Directory struct {
+	orgs       []client.Organisation
+	namespaces []client.Namespace
+	keys       map[ledger.Hash]*ledger.RegisteredKey
+	devices    map[ledger.Hash]*client.Device
+}
+
+// LookUpKeys returns a directory of all organisations and of the given keys.
+func LookUpKeys(ctx context.Context, c *client.Client, ids []ledger.Hash) (d *Directory, err error) {
+	d = &Directory{keys: map[ledger.Hash]*ledger.RegisteredKey{}, devices: map[ledger.Hash]*client.Device{}}
+	if d.orgs, err = c.Organisations(ctx); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		key, err := c.RegisteredKey(ctx, id)
+		if errors.Is(err, ledger.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		d.keys[id] = key
+	}
+	return d, nil
+}
+
+// LookUp returns a directory of everything that an offer refers to. It also verifies the offer's channel and the
+// signatures that it has so far.
+func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) {
+	channel, err := c.Channel(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if channel != f.Channel {
+		return nil, reason.New(reason.WrongChannel, "the offer is for channel %x, but the trust policy is for %x", f.Channel, channel)
+	}
+	keys, devices := f.references()
+	d, err := LookUpKeys(ctx, c, keys)
+	if err != nil {
+		return nil, err
+	}
+	if d.namespaces, err = c.Namespaces(ctx); err != nil {
+		return nil, err
+	}
+	found, err := c.Devices(ctx, devices)
+	if err != nil {
+		return nil, err
+	}
+	for i, device := range found {
+		d.devices[devices[i]] = device
+	}
+	return d, d.verify(f)
+}
+
+// references returns the ids in the offer that may be registered keys, and those that may be keys of devices.
+func (f *File) references() (keys, devices []ledger.Hash) {
+	keys = slices.Clone(f.Signers)
+	for _, op := range f.Operations {
+		switch op := op.(type) {
+		case ledger.LifecycleStep:
+			target, _ := op.Follows()
+			devices = append(devices, target)
+		case *ledger.StatusChange:
+			devices = append(devices, op.Target)
+		case *ledger.CallRightChange:
+			keys = append(keys, op.Key)
+		case *ledger.Appoint:
+			keys, devices = append(keys, op.Key), append(devices, op.Key)
+		case *ledger.Manifest:
+			if !slices.Contains(keys, op.LineKey) {
+				keys = append(keys, op.LineKey)
+			}
+		case *ledger.Rework:
+			keys = append(keys, op.LineKey)
+		case *ledger.BulkRevocation:
+			if len(op.Target) == len(ledger.Hash{}) {
+				keys = append(keys, ledger.Hash(op.Target))
+			}
+		}
+	}
+	return keys, devices
+}
+
+// verify checks the signatures of an offer. A signer is a registered key, or a device's key that an operation contains.
+func (d *Directory) verify(f *File) error {
+	spkis := map[ledger.Hash][]byte{}
+	for id, key := range d.keys {
+		spkis[id] = key.SPKI
+	}
+	for _, op := range f.Operations {
+		switch op := op.(type) {
+		case *ledger.Rekey:
+			spkis[ledger.Sum(op.SPKI)] = op.SPKI
+		case *ledger.StatusChange:
+			spkis[ledger.Sum(op.SPKI)] = op.SPKI
+		case *ledger.Publish:
+			if cert, err := profile.Read(op.Certificate); err == nil {
+				spkis[ledger.Sum(cert.SPKI)] = cert.SPKI
+			}
+		}
+	}
+	for _, part := range f.parts {
+		for _, s := range part.Signatures() {
+			if len(spkis[s.KeyID]) == 0 {
+				return reason.New(reason.NotAuthenticated, "key %x has signed the offer but is not registered", s.KeyID)
+			}
+			key, err := profile.ParseCertifiedKey(spkis[s.KeyID])
+			if err != nil || !key.VerifyCOSE(s.Alg, s.ToBeSigned, s.Bytes) {
+				return reason.New(reason.BadSignature, "the offer is not what key %x signed", s.KeyID)
+			}
+		}
+	}
+	return nil
+}
+
+// CheckCurrent returns an error if op is a lifecycle step that the ledger would refuse, because another step of the same
+// device came first.
+func (d *Directory) CheckCurrent(op any) error {
+	step, ok := op.(ledger.LifecycleStep)
+	if !ok {
+		return nil
+	}
+	target, previous := step.Follows()
+	if device := d.devices[target]; device != nil && device.LastEvent != previous {
+		return reason.New(reason.LifecycleChanged, "%s changed at log index %d, after the offer was written; write a new offer",
+			d.DeviceName(target), device.LastEvent)
+	}
+	return nil
+}
+
+// KeyName describes a key by its role and organisation, as in "admin key 2 of acme-cells". It returns "key" for an
+// unknown key.
+func (d *Directory) KeyName(id ledger.Hash) string {
+	for _, o := range d.orgs {
+		if i := slices.Index(adminIDs(&o), id); i >= 0 {
+			return fmt.Sprintf("admin key %d of %s", i+1, o.Name)
+		}
+	}
+	key, role := d.keys[id], "key"
+	switch {
+	case key == nil && d.devices[id] != nil:
+		// Two organisations can use the same serial.
+		return "key of device " + d.orgName(d.devices[id].Owner) + "/" + d.DeviceName(id)
+	case key == nil:
+		return role
+	case key.Line != nil && key.Line.IsService():
+		role = "service key"
+	case key.Line != nil:
+		role = "line key"
+	case key.Role == ledger.KeyRoleGovernance:
+		role = "governance key"
+	case key.Role == ledger.KeyRoleCA:
+		role = "CA key"
+	}
+	return role + " of " + d.orgName(key.Owner)
+}
+
+// IsDevice reports whether the directory knows a device that has or had the given identity key.
+func (d *Directory) IsDevice(key ledger.Hash) bool { return d.devices[key] != nil }
+
+// DeviceName returns the serial of the device with the given key, or else the key's id.
+func (d *Directory) DeviceName(key ledger.Hash) string {
+	if device := d.devices[key]; device != nil && device.Serial != "" {
+		return device.Serial
+	}
+	return fmt.Sprintf("key %x", key)
+}
+
+func (d *Directory) org(id ledger.OrgID) *client.Organisation {
+	if i := slices.IndexFunc(d.orgs, func(o client.Organisation) bool { return o.ID == id }); i >= 0 {
+		return &d.orgs[i]
+	}
+	return nil
+}
+
+func (d *Directory) orgName(id ledger.OrgID) string {
+	if o := d.org(id); o != nil {
+		return o.Name
+	}
+	return "organisation " + id.String()
+}
+
+func (d *Directory) namespaceName(id ledger.OrgID) string {
+	for _, n := range d.namespaces {
+		if n.ID == id {
+			return ledger.NamespaceTypeName(n.Type) + ":" + n.Value
+		}
+	}
+	return id.String()
+}
+
+func adminIDs(o *client.Organisation) (ids []ledger.Hash) {
+	for _, spki := range o.AdminKeys {
+		ids = append(ids, ledger.Sum(spki))
+	}
+	return ids
+}

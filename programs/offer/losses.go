@@ -1,0 +1,163 @@
+package offer
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+)
+
+// Losses describes what an operation takes away, and from which organisation: transferred or ended namespaces, and
+// bulk-revoked certificates. A failed lookup is one of the lines and is not an error, because the operation itself is verified.
+func (h *Registry) Losses(o wire.Operation) (lines []string) {
+	var err error
+	switch {
+	case o.NamespaceChange != nil:
+		lines, err = h.lostNames(o.NamespaceChange)
+	case o.BulkRevocation != nil:
+		lines, err = h.lostCertificates(o.BulkRevocation)
+	}
+	if err != nil {
+		lines = append(lines, fmt.Sprintf("! cannot determine what this operation removes: %s", err))
+	}
+	return lines
+}
+
+func (h *Registry) lostNames(c *wire.NamespaceChange) (lines []string, _ error) {
+	if _, err := h.Organisations(); err != nil {
+		return nil, err
+	}
+	all, err := h.Client.Namespaces(h.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts := map[string][]client.Namespace{} // active namespaces, by the id of their parent
+	var lost []client.Namespace
+	for _, n := range all {
+		switch {
+		case n.Ended != 0:
+		case n.ID.String() == c.Namespace:
+			lost = append(lost, n)
+		case n.Parent != nil:
+			parts[n.Parent.String()] = append(parts[n.Parent.String()], n)
+		}
+	}
+	for ; len(lost) > 0; lost = lost[1:] {
+		n := lost[0]
+		lines = append(lines, fmt.Sprintf("- namespace %s %s of %s%s", ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
+		if id := n.ID.String(); c.Action == ledger.EndNamespace.String() { // Its delegations end too.
+			lost = append(lost, parts[id]...)
+			delete(parts, id) // A dishonest node could report a cycle.
+		}
+	}
+	return lines, nil
+}
+
+func (h *Registry) lostCertificates(c *wire.BulkRevocation) (lines []string, _ error) {
+	target, err := hex.DecodeString(c.Target)
+	if err != nil {
+		return nil, fmt.Errorf("decoding the target of the bulk revocation: %w", err)
+	}
+	if _, err := h.Organisations(); err != nil {
+		return nil, err
+	}
+	whose, endorsers := "this "+c.Scope, [][]byte{target}
+	switch len(target) {
+	case len(ledger.OrgID{}):
+		whose = h.Name(ledger.OrgID(target))
+		keys, err := h.endorsers(ledger.OrgID(target))
+		if err != nil {
+			return nil, err
+		}
+		endorsers = append(endorsers, keys...)
+	case len(ledger.Hash{}):
+		k, err := h.Client.RegisteredKey(h.Ctx, ledger.Hash(target))
+		if err != nil {
+			return nil, err
+		}
+		whose = fmt.Sprintf("this %s of %s", c.Scope, h.Name(k.Owner))
+	}
+	many, err := h.certificates(endorsers, c.From)
+	if err != nil {
+		lines = append(lines, fmt.Sprintf("! cannot count the certificates that it revokes: %s", err))
+		many = "all"
+	}
+	lines = append(lines, fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): revoked immediately and permanently", many, whose, c.From))
+	return lines, nil
+}
+
+// certificates returns, as text, how many certificates the endorsers endorsed at or after a log index.
+func (h *Registry) certificates(endorsers [][]byte, from uint64) (string, error) {
+	sum, least := uint64(0), ""
+	for _, v := range endorsers {
+		n, all, err := h.countEndorsed(v, from, maxCounted)
+		if err != nil {
+			return "", err
+		}
+		if sum += n; !all {
+			least = "at least "
+		}
+	}
+	return fmt.Sprintf("%s%d", least, sum), nil
+}
+
+// endorsers returns the ids of an organisation's line keys and CA keys, as reported by the node.
+func (h *Registry) endorsers(org ledger.OrgID) (out [][]byte, err error) {
+	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRegistry, nil, nil) {
+		var k ledger.RegisteredKey
+		if err == nil {
+			err = ledger.Decode(rec.Value, &k)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if k.Owner == org && (k.Role == ledger.KeyRoleLine || k.Role == ledger.KeyRoleCA) {
+			out = append(out, rec.Key)
+		}
+	}
+	return out, nil
+}
+
+// maxCounted limits how many runs of log entries are read for each endorser. Each transaction that publishes
+// certificates adds one run.
+const maxCounted = 10_000
+
+// countEndorsed counts the certificates that an endorser endorsed at or after a log index, as reported by the node. It
+// reads the newest run and at most most runs before it. all is false if there may be more certificates.
+func (h *Registry) countEndorsed(endorser []byte, from, most uint64) (n uint64, all bool, err error) {
+	var u ledger.Usage
+	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordUsage, endorser, nil) {
+		if err == nil && bytes.Equal(rec.Key, endorser) {
+			err = ledger.Decode(rec.Value, &u)
+		}
+		if err != nil {
+			return 0, false, err
+		}
+	}
+	oldest := u.First
+	count := func(r ledger.EndorsedRun) {
+		oldest = min(oldest, r.First)
+		if end := r.First + r.Count; end > from {
+			n += end - max(r.First, from)
+		}
+	}
+	count(ledger.EndorsedRun{First: u.First, Count: u.Count})
+	var after []byte
+	if u.Runs > most {
+		after = ledger.RunKey(endorser, u.Runs-most-1)
+	}
+	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRun, endorser, after) {
+		var r ledger.EndorsedRun
+		if err == nil {
+			err = ledger.Decode(rec.Value, &r)
+		}
+		if err != nil {
+			return 0, false, err
+		}
+		count(r)
+	}
+	return n, after == nil || oldest <= from, nil
+}

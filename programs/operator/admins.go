@@ -1,0 +1,155 @@
+package operator
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/url"
+	"os/user"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store/secrets"
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/programs/operator/accounts"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+)
+
+// DefaultAdminAddress is where the admin API listens unless the operator chooses otherwise.
+const DefaultAdminAddress = "127.0.0.1:9443"
+
+// adminsVersionFile is accounts.Config.File, in the service's directory.
+const adminsVersionFile = "admins.version"
+
+// AdminConfig configures the listener of the admin API.
+type AdminConfig struct {
+	component.Endpoint
+	// Key is the key of the CA that certifies only this listener. Admin files pin that CA, so admins keep their access
+	// when the operator's root is replaced or expires.
+	Key string `json:"key"`
+}
+
+// openAdminAPI sets Env.Admin and opens its listener.
+func (s *Service) openAdminAPI(cfg *Config) error {
+	env := &s.Env
+	admins := accounts.New(accounts.Config{DB: env.DB, Secrets: env.Secrets, File: cfg.Path(adminsVersionFile), Logger: env.Logger, Now: env.Now})
+	s.Go(admins.Run)
+	env.Metrics.MustRegister(admins.Metric())
+	env.Expires(admins.Expiries)
+	env.Admin = admin.New(admin.Config{Authenticate: admins.Authenticate, Record: s.recordAdminEvent, Log: env.Logger})
+	admins.Mount(env.Admin)
+	s.mountSecrets()
+	s.addAuditRoutes()
+
+	cert, _, err := adminCertificate(cfg)
+	if err != nil {
+		return err
+	}
+	_, err = s.Listen(daemon.Listener{Name: "admin", Address: cfg.Admin.Listen, Private: true, Probes: true,
+		TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, guard(s.Keeper, true, env.Admin))
+	return err
+}
+
+func (s *Service) recordAdminEvent(ctx context.Context, e admin.Event) error {
+	event := audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail, Result: audittrail.ResultOf(e.Err)}
+	if e.Started {
+		event.Result = audittrail.Started
+	}
+	err := s.Env.Trail.Write(ctx, event)
+	if e.Revokes {
+		s.Keeper.Hurry(ctx)
+	}
+	return err
+}
+
+// adminCertificate returns a TLS certificate for the admin listener, and the CA that verifies it. Every call makes an
+// equivalent CA certificate. Neither expires, because the CA's key stays with the service and would only renew them.
+func adminCertificate(cfg *Config) (cert tls.Certificate, ca *x509.Certificate, err error) {
+	caKey, err := keystore.Open(cfg.Path(cfg.Admin.Key))
+	if err != nil {
+		return cert, nil, fmt.Errorf("admin.key: %w", err)
+	}
+	u, err1 := url.Parse(cfg.Admin.URL)
+	key, err2 := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err := errors.Join(err1, err2); err != nil {
+		return cert, nil, err
+	}
+	from, never := time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, section 4.1.2.5
+	ca = &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate admin API CA"}, NotBefore: from, NotAfter: never,
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	der, err := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
+	if err == nil {
+		ca, err = x509.ParseCertificate(der)
+	}
+	if err != nil {
+		return cert, nil, err
+	}
+	leaf := &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate admin API"}, NotBefore: from, NotAfter: never,
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	for _, host := range append([]string{u.Hostname(), "localhost", "127.0.0.1", "::1"}, cfg.ExtraHosts...) {
+		if ip := net.ParseIP(host); ip != nil {
+			leaf.IPAddresses = append(leaf.IPAddresses, ip)
+		} else {
+			leaf.DNSNames = append(leaf.DNSNames, host)
+		}
+	}
+	der, err = x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, ca, err
+}
+
+// RecoverAdmin gives an admin all roles and a new token, and returns their admin file. It adds the admin if necessary.
+// It needs the service's files instead of a credential, and works whether or not the service is running.
+func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time.Time) (admin.File, error) {
+	return resetAdmin(ctx, cfg, "admin.recover", name, now)
+}
+
+func resetAdmin(ctx context.Context, cfg *Config, action, name string, now func() time.Time) (file admin.File, err error) {
+	_, ca, err := adminCertificate(cfg)
+	if err != nil {
+		return file, err
+	}
+	err = locally(ctx, cfg, now, audittrail.Event{Action: action, Target: "admin:" + name}, func(c accounts.Config) error {
+		credential, err := accounts.New(c).Reset(ctx, name)
+		file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
+		return err
+	})
+	return file, err
+}
+
+// locally makes a change with the service's files, and records it in the audit trail under the user's account name.
+func locally(ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(accounts.Config) error) error {
+	db, err := servicedb.Open(ctx, cfg.databaseSource())
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	keys, err := secrets.Open(ctx, secrets.Config{DB: db, File: cfg.Path(cfg.SecretKey)})
+	if err != nil {
+		return err
+	}
+	trail, err := audittrail.New(ctx, audittrail.Config{DB: db, Secrets: keys, Now: now})
+	if err != nil {
+		return err
+	}
+	event.Actor, event.Result = "local:unknown", audittrail.Started
+	if u, err := user.Current(); err == nil {
+		event.Actor = "local:" + u.Username
+	}
+	if err := trail.Write(ctx, event); err != nil {
+		return err
+	}
+	err = change(accounts.Config{DB: db, Secrets: keys, File: cfg.Path(adminsVersionFile), Logger: slog.New(slog.DiscardHandler), Now: now})
+	event.Result = audittrail.ResultOf(err)
+	return errors.Join(err, trail.Write(ctx, event))
+}

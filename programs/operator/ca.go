@@ -1,0 +1,302 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/programs/operator/issuers"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// ocspPath is where the plain HTTP listener answers OCSP for all issuers.
+const ocspPath = "/ocsp"
+
+// issuingCAs are the service's issuers, and the components that use their keys.
+type issuingCAs struct {
+	*issuers.Set
+	cfg        *Config
+	env        *component.Env
+	listener   *listenerCertificate
+	signatures atomic.Int64
+	byID       sync.Map // *issuerServices
+}
+
+// issuerServices is what this instance keeps for one issuer.
+type issuerServices struct {
+	revoked   *mirror.Tracker
+	responder atomic.Pointer[x509.Certificate] // see authorised
+	crls      atomic.Pointer[http.Handler]
+
+	// When the responder certificates were last installed, and when they expire, in Unix seconds.
+	renewed, respondersUntil atomic.Int64
+	failures                 atomic.Int64 // renewals in a row that failed at some node
+}
+
+func (c *issuingCAs) services(i *issuers.Issuer) *issuerServices {
+	own, ok := c.byID.Load(i.ID)
+	if !ok {
+		own, _ = c.byID.LoadOrStore(i.ID, &issuerServices{revoked: mirror.NewTrackerOf(c.env.Mirror, i.Chain[0])})
+	}
+	return own.(*issuerServices)
+}
+
+// A countingSigner counts the signatures of a key.
+type countingSigner struct {
+	crypto.Signer
+	signatures *atomic.Int64
+}
+
+func (s *countingSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	s.signatures.Add(1)
+	return s.Signer.Sign(random, digest, opts)
+}
+
+func (s *countingSigner) SignMessage(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
+	s.signatures.Add(1)
+	return crypto.SignMessage(s.Signer, random, message, opts)
+}
+
+// openIssuers opens the issuers in the database, and the one in the configuration.
+func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listenerCertificate) (*issuingCAs, error) {
+	chain, err := input.ReadChain(cfg.Path(cfg.CA.Chain))
+	if err != nil {
+		return nil, err
+	}
+	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener}
+	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
+	set := issuers.Config{DB: s.Env.DB, Instance: host + ":" + cfg.Dir, Chain: chain, Key: cfg.CA.Key, Prepare: c.prepare, Logger: s.Log, Now: s.Now,
+		OpenKey: func(name string) (crypto.Signer, error) {
+			if name != cfg.CA.Key && !keystore.Permitted(name, append([]string{cfg.Path(cfg.CA.Key)}, cfg.CA.Tokens...)...) {
+				return nil, errors.New("the key's PKCS#11 module, token and PIN are not those of ca.key or ca.tokens")
+			}
+			key, err := keystore.Open(cfg.Path(name))
+			return &countingSigner{key, &c.signatures}, err
+		},
+		NewAuthority: func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error) {
+			return newAuthority(cfg, chain, key, s.Now)
+		}}
+	if list, err := ReadCRL(cfg.Path(RootCRLName)); err == nil { // Only a root from Init has this file.
+		set.RootCRL = list.Raw
+	}
+	if c.Set, err = issuers.Open(ctx, set); err != nil {
+		return nil, err
+	}
+	listener.issuers = c.Set
+	c.Mount(s.Env.Admin)
+	s.Go(c.Run)
+	s.Check("issuers", c.Check)
+	s.checkKey("ca_signer", func() crypto.Signer {
+		if key, ok := c.State().Issuers[0].Key.(*countingSigner); ok {
+			return key.Signer
+		}
+		return nil
+	})
+	s.Expires(func(context.Context) []daemon.Expiry { return c.State().Expiries() })
+	s.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
+		Help: "Signatures by the issuing CAs' keys."}, func() float64 { return float64(c.signatures.Load()) }))
+	return c, nil
+}
+
+// checkKey adds a check that fails while a key outside the process does not sign. Anybody may read a check's error, so
+// only the log has the cause.
+func (s *Service) checkKey(name string, key func() crypto.Signer) {
+	failing := false
+	s.Check(name, func(context.Context) error {
+		err := keystore.Check(key())
+		if err != nil && !failing {
+			s.Log.Error("a key failed its check", "check", name, "err", err)
+		}
+		if failing = err != nil; failing {
+			return errors.New("the module or agent that has the key is slow or gone")
+		}
+		return nil
+	})
+}
+
+// checkCA checks the issuer in the configuration. It cannot check the others, which only the database knows.
+func checkCA(cfg *Config) error {
+	chain, err := input.ReadChain(cfg.Path(cfg.CA.Chain))
+	if err != nil {
+		return err
+	}
+	key, err := keystore.Open(cfg.Path(cfg.CA.Key))
+	if err == nil {
+		_, err = newAuthority(cfg, chain, key, time.Now)
+	}
+	return err
+}
+
+func newAuthority(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time) (*authority.Authority, error) {
+	ocspURLs := cfg.CA.OCSPURLs
+	if len(ocspURLs) == 0 {
+		ocspURLs = []string{cfg.HTTP.URL + ocspPath}
+	}
+	validity := map[authority.Template]time.Duration{}
+	for template, d := range cfg.CA.Validity {
+		validity[template] = time.Duration(d)
+	}
+	return authority.New(authority.Config{Chain: chain, Key: key, Organization: cfg.CA.Organisation,
+		Country: cfg.CA.Country, HomeDomain: cfg.CA.HomeDomain, DeviceDomain: cfg.CA.DeviceDomain, OCSPURLs: ocspURLs,
+		IssuerURL: cfg.HTTP.URL + "/ca/" + ca.ID(chain[0]) + ".der", CRL: crlLayout(cfg, chain[0]), Validity: validity,
+		AllowRSA2048: cfg.CA.AllowRSA2048, Now: now})
+}
+
+func crlLayout(cfg *Config, issuer *x509.Certificate) crl.Layout {
+	return crl.Layout{BaseURL: cfg.HTTP.URL + ca.CRLPath(issuer), Shards: cfg.CA.CRLShards}
+}
+
+// prepare implements issuers.Config.Prepare.
+func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool) error {
+	if _, err := c.listener.sign(i, c.listener.allHosts()); err != nil {
+		return err
+	}
+	if err := c.checkRegistered(ctx, i.Chain[0]); err != nil || slices.Contains(c.cfg.Disabled, "responders") {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	defer cancel()
+	report, err := c.renewResponders(ctx, i)
+	if err != nil && !force && (report == nil || 3*len(report.Failures) >= len(c.cfg.Ledger.Nodes)) {
+		return reason.New(reason.IssuerNotReady, "too few nodes can answer OCSP for it; try again, or use --force: %v", err)
+	}
+	return nil
+}
+
+// checkRegistered checks that the ledger accepts the certificates of an issuing CA. One node that has the registration
+// proves it, and one that has a bulk revocation proves that.
+func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate) (err error) {
+	registered, answered := false, false
+	for _, source := range c.env.Ledger.Sources() {
+		var all []client.Authority
+		all, err = source.Authorities(ctx)
+		answered = answered || err == nil
+		for _, a := range all {
+			if a.ID != ledger.Sum(cert.Raw) || a.Owner != c.env.Organisation.ID {
+				continue
+			}
+			if registered = true; len(a.Registered.BulkRevocations) > 0 {
+				return reason.New(reason.CANotUsable, "the ledger has a bulk revocation of its key")
+			}
+		}
+	}
+	switch {
+	case !answered:
+		return err
+	case !registered:
+		return reason.New(reason.IssuerNotReady, "it is not registered on the ledger; run quorate serve issuer add with the admins' keys")
+	}
+	return nil
+}
+
+// mountCertificates serves the CA certificates.
+func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) error {
+	handler := func(w http.ResponseWriter, r *http.Request) {
+		state := c.State()
+		chain, contentType := state.CAs.Default.Chain(), "application/pem-certificate-chain"
+		var body []byte
+		switch id, isDER := strings.CutSuffix(r.PathValue("file"), ".der"); {
+		case r.URL.Path == "/ca/chain.pem":
+			body = EncodeChain(chain...)
+		case r.URL.Path == "/ca/root.pem":
+			body = EncodeChain(chain[len(chain)-1])
+		case r.URL.Path == ca.DirectoryPath:
+			contentType = "application/json"
+			body, _ = json.Marshal(state.Directory()) // Bytes always encode.
+		case isDER && state.Issuer(id) != nil:
+			contentType, body = "application/pkix-cert", state.Issuer(id).Chain[0].Raw
+		default:
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", contentType)
+		_, _ = w.Write(body) // The client may be gone.
+	}
+	env.HTTP.HandleFunc("GET /ca/{file}", handler)
+	env.HTTPS.HandleFunc("GET /ca/{file}", handler)
+	return nil
+}
+
+// mountCRLs serves the CRLs of the issuers and of the roots.
+func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
+	lifetime := cmp.Or(time.Duration(c.cfg.CA.CRLLifetime), crl.DefaultLifetime)
+	if lifetime < time.Second || lifetime > crl.MaxLifetime {
+		return fmt.Errorf("the CRL lifetime is %v; it must be from 1s to %v", lifetime, crl.MaxLifetime)
+	}
+	env.HTTP.HandleFunc("/crl/{issuer}/{shard}", func(w http.ResponseWriter, r *http.Request) { c.serveShard(w, r, lifetime) })
+	env.HTTP.HandleFunc("GET /crl/{file}", func(w http.ResponseWriter, r *http.Request) {
+		root := c.State().Root(strings.TrimSuffix(r.PathValue("file"), ".crl"))
+		if root == nil || root.CRL == nil {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/pkix-crl")
+		w.Header().Set("Cache-Control", "no-cache")
+		_, _ = w.Write(root.CRL.Raw) // The client may be gone.
+	})
+	timestamp(env, "crl_this_update", "The time of the ledger state that the CRLs show.", env.Mirror.AsOf)
+	env.Check("crl", func(context.Context) error {
+		switch t := env.Mirror.AsOf(); {
+		case t.IsZero():
+			return errors.New("the service has not read the whole log yet")
+		case env.Now().After(t.Add(lifetime)):
+			return fmt.Errorf("the CRLs expired at %s", t.Add(lifetime).Format(time.RFC3339))
+		}
+		return c.CheckKeys()
+	})
+	return nil
+}
+
+// serveShard serves one of an issuer's CRLs.
+func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request, lifetime time.Duration) {
+	state := c.State()
+	i := state.Issuer(r.PathValue("issuer"))
+	if i == nil || !i.Serves(c.env.Now()) || !state.Endorsed(i) {
+		http.NotFound(w, r)
+		return
+	}
+	own := c.services(i)
+	if own.crls.Load() == nil && i.Key != nil {
+		signer, err := crl.NewSigner(crl.SignerConfig{CA: i.Chain[0], Key: i.Key, Layout: crlLayout(c.cfg, i.Chain[0]), Lifetime: lifetime})
+		if err == nil { // newAuthority and mountCRLs have checked the configuration.
+			own.crls.CompareAndSwap(nil, new(crl.NewHandler(signer, own.revoked, c.env.Logger)))
+		}
+	}
+	if handler := own.crls.Load(); handler != nil {
+		(*handler).ServeHTTP(w, r)
+		return
+	}
+	w.Header().Set("Retry-After", "5")
+	http.Error(w, reason.New(reason.CANotUsable, "this instance lacks the issuer's key").Error(), http.StatusServiceUnavailable)
+}
+
+// timestamp registers a gauge that shows a time in Unix seconds, or 0 for the zero time.
+func timestamp(env *component.Env, name, help string, get func() time.Time) {
+	env.Metrics.MustRegister(prometheus.NewGaugeFunc(
+		prometheus.GaugeOpts{Name: "quorate_service_" + name + "_timestamp_seconds", Help: help},
+		func() float64 { return float64(max(get().Unix(), 0)) }))
+}

@@ -1,0 +1,182 @@
+package operator
+
+import (
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+)
+
+// Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path is relative
+// to Dir. A key is a path or a KMS URI.
+type Config struct {
+	daemon.Settings
+
+	Organisation OrganisationConfig `json:"organisation"`
+	Ledger       LedgerConfig       `json:"ledger"`
+	Database     string             `json:"database"`   // an SQLite file or a postgres:// URL
+	SecretKey    string             `json:"secret_key"` // the file with the keys that encrypt the secrets in the database
+	HTTPS        component.Endpoint `json:"https"`
+	HTTP         component.Endpoint `json:"http"`
+	Admin        AdminConfig        `json:"admin"`
+	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
+	ExtraHosts []string    `json:"extra_hosts,omitempty"`
+	CA         CAConfig    `json:"ca"`
+	Audit      AuditConfig `json:"audit,omitzero"`
+	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
+	Outbound outbound.Policy `json:"outbound,omitzero"`
+	// Disabled names the components that do not run.
+	Disabled []string `json:"disabled,omitempty"`
+	// Components has the settings of components, by name.
+	Components map[string]json.RawMessage `json:"components,omitempty"`
+}
+
+// OrganisationConfig identifies the operator on the ledger.
+type OrganisationConfig struct {
+	Name string `json:"name"`
+	ID   string `json:"id"` // hex
+}
+
+// LedgerConfig says how the service reaches the ledger.
+type LedgerConfig struct {
+	Nodes      []string `json:"nodes"`
+	Policy     string   `json:"policy"`
+	ServiceKey string   `json:"service_key"`
+}
+
+// CAConfig configures the issuing CAs. Chain and Key are the first one, and the database has the others.
+// See [authority.Config] for the fields that go into certificates.
+type CAConfig struct {
+	Chain        string                          `json:"chain"` // PEM, with the issuing CA first and the root last
+	Key          string                          `json:"key"`
+	Tokens       []string                        `json:"tokens,omitempty"` // PKCS#11 URIs of further tokens for issuers
+	Organisation string                          `json:"organisation"`
+	Country      string                          `json:"country,omitempty"`
+	DeviceDomain string                          `json:"device_domain"`
+	HomeDomain   string                          `json:"home_domain,omitempty"`
+	OCSPURLs     []string                        `json:"ocsp_urls,omitempty"` // default: the service's own /ocsp
+	CRLShards    int                             `json:"crl_shards"`
+	CRLLifetime  Duration                        `json:"crl_lifetime,omitempty"`
+	Validity     map[authority.Template]Duration `json:"validity,omitempty"`
+	Limits       enroll.Limits                   `json:"limits,omitzero"`
+	AllowRSA2048 bool                            `json:"allow_rsa_2048,omitempty"`
+
+	// IndependentActivations makes the activations of devices at their first enrolment independent of their vendors.
+	IndependentActivations bool `json:"independent_activations,omitempty"`
+}
+
+// A Duration is a positive time.Duration that JSON shows as a string such as "24h".
+type Duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error {
+	parsed, err := time.ParseDuration(string(text))
+	if err != nil || parsed <= 0 {
+		return fmt.Errorf(`%q is not a positive duration such as "24h"`, text)
+	}
+	*d = Duration(parsed)
+	return nil
+}
+
+// ReadConfig reads and checks a configuration file.
+func ReadConfig(path string) (*Config, error) {
+	c := new(Config)
+	if err := daemon.ReadConfig(path, c); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Save writes the configuration to ConfigName in Dir. The mode is 0600, because a URI in it may have a password.
+func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
+
+// Check implements daemon.File.
+func (c *Config) Check() error {
+	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
+		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
+		{"secret_key", c.SecretKey}, {"admin.key", c.Admin.Key}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
+		if field[1] == "" {
+			return fmt.Errorf("%s is missing", field[0])
+		}
+	}
+	if _, err := c.organisation(); err != nil {
+		return err
+	}
+	names := slices.Clone(c.Disabled)
+	for name := range c.Components {
+		names = append(names, name)
+	}
+	for _, name := range names {
+		if !slices.Contains(componentNames(), name) {
+			return fmt.Errorf("there is no component %q; the components are %s", name, strings.Join(componentNames(), ", "))
+		}
+	}
+	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"),
+		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
+}
+
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys.
+func (c *Config) CheckFiles() error {
+	if err := checkCA(c); err != nil {
+		return fmt.Errorf("ca: %w", err)
+	}
+	if _, err := keystore.Open(c.Path(c.Ledger.ServiceKey)); err != nil {
+		return fmt.Errorf("ledger.service_key: %w", err)
+	}
+	if _, _, err := adminCertificate(c); err != nil {
+		return err
+	}
+	if err := c.checkSecretKey(); err != nil {
+		return err
+	}
+	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes, true))
+}
+
+func checkAdminEndpoint(e component.Endpoint) error {
+	if err := checkEndpoint(e, "https"); err != nil {
+		return fmt.Errorf("admin: %w", err)
+	}
+	return nil
+}
+
+func checkEndpoint(e component.Endpoint, scheme string) error {
+	if daemon.CheckAddress(e.Listen) != nil {
+		return fmt.Errorf("the %s listen address %q is not HOST:PORT", scheme, e.Listen)
+	}
+	if u, err := url.Parse(e.URL); err != nil || u.Hostname() == "" || e.URL != scheme+"://"+u.Host {
+		return fmt.Errorf("the %s URL %q must be %[1]s://HOST or %[1]s://HOST:PORT, without a path", scheme, e.URL)
+	}
+	return nil
+}
+
+func (c *Config) organisation() (component.Organisation, error) {
+	id, err := hex.DecodeString(c.Organisation.ID)
+	if err != nil || len(id) != len(ledger.OrgID{}) {
+		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; see quorate org list --json")
+	}
+	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
+}
+
+func (c *Config) databaseSource() string {
+	if strings.Contains(c.Database, "://") {
+		return c.Database
+	}
+	return c.Path(c.Database)
+}

@@ -1,0 +1,203 @@
+package operator
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The expiry metric shows the next few active credentials that expire soon.
+const (
+	expiringWithin = 7 * 24 * time.Hour
+	maxExpiring    = 20
+)
+
+// The inputs and outputs of the admin routes for credentials, certificates and ACME accounts.
+type (
+	// An IDRequest names one credential or account.
+	IDRequest struct {
+		ID string `json:"id"`
+	}
+	// A CredentialQuery asks for a page of credentials.
+	CredentialQuery struct {
+		enroll.CredentialFilter
+		admin.PageRequest
+	}
+	// A CredentialUpdate replaces all settings of a credential.
+	CredentialUpdate struct {
+		ID string `json:"id"`
+		enroll.CredentialSettings
+	}
+	// A CredentialRevocation revokes a credential, and with Certificates also all its certificates.
+	CredentialRevocation struct {
+		ID           string `json:"id"`
+		Certificates bool   `json:"certificates,omitempty"`
+	}
+	// A RevokedCredential is the result of a CredentialRevocation.
+	RevokedCredential struct {
+		ID        string `json:"id"`
+		Scheduled int64  `json:"scheduled"` // the number of certificates that the service now revokes in the background
+	}
+	// A CertificateQuery asks for a page of certificates.
+	CertificateQuery struct {
+		enroll.CertificateFilter
+		admin.PageRequest
+	}
+	// A SerialRequest names one certificate.
+	SerialRequest struct {
+		Serial string `json:"serial"` // in hex
+	}
+	// A CertificateRevocation revokes one certificate.
+	CertificateRevocation struct {
+		Serial string `json:"serial"`           // in hex
+		Reason int    `json:"reason,omitempty"` // a CRLReason of RFC 5280 section 5.3.1
+	}
+	// An AccountQuery asks for a page of ACME accounts.
+	AccountQuery struct {
+		acme.AccountFilter
+		admin.PageRequest
+	}
+)
+
+// addCARoute adds a route for the role ca. The route answers 503 while the ledger or the database is unavailable.
+func addCARoute[In, Out any](env *component.Env, path, action, summary string, revokes bool, do func(context.Context, In) (Out, error)) {
+	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/" + path, Role: admin.RoleCA, Action: action, Summary: summary,
+		Revokes: revokes}, retryable(do))
+}
+
+func mountCredentials(env *component.Env) {
+	c := env.Credentials
+	addCARoute(env, "enrolment/credentials/add", "enrolment-credential.add", "Create a credential and return its secret.", false,
+		func(ctx context.Context, in enroll.CredentialSettings) (*enroll.Credential, error) {
+			credential, err := c.Add(ctx, in)
+			if err == nil {
+				admin.Target(ctx, "credential:"+credential.ID, describeSettings(credential.CredentialSettings))
+			}
+			return credential, err
+		})
+	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials, oldest first.", false,
+		func(ctx context.Context, in CredentialQuery) (admin.Page[*enroll.Credential], error) {
+			found, err := c.List(ctx, in.CredentialFilter, in.After, in.Size())
+			return admin.NewPage(in.PageRequest, found, func(c *enroll.Credential) string { return c.ID }), err
+		})
+	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show", "Return a credential without its secret.", false,
+		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
+			return c.Get(ctx, targetCredential(ctx, c, in.ID))
+		})
+	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update", "Replace all settings of a credential.", true,
+		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
+			return c.Update(ctx, targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings)), in.CredentialSettings)
+		})
+	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate", "Replace the secret of a credential.", true,
+		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
+			return c.Rotate(ctx, targetCredential(ctx, c, in.ID))
+		})
+	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke", "Revoke a credential and deactivate its accounts.", true,
+		func(ctx context.Context, in CredentialRevocation) (RevokedCredential, error) {
+			scheduled, err := c.Revoke(ctx, targetCredential(ctx, c, in.ID, fmt.Sprint("certificates=", in.Certificates)), in.Certificates)
+			return RevokedCredential{in.ID, scheduled}, err
+		})
+	env.Expires(func(ctx context.Context) (list []daemon.Expiry) {
+		expiring, _ := c.Expiring(ctx, expiringWithin, maxExpiring) // The check "database" reports a failure.
+		for _, credential := range expiring {
+			list = append(list, daemon.Expiry{Kind: "enrolment_credential", Name: credential.ID, At: credential.Expires})
+		}
+		return list
+	})
+}
+
+// targetCredential names a credential in the audit trail and returns its id. An unknown id is left out, because it may
+// be a secret that an admin has pasted by mistake.
+func targetCredential(ctx context.Context, c *enroll.Credentials, id string, details ...string) string {
+	if _, err := c.Get(ctx, id); err == nil {
+		admin.Target(ctx, "credential:"+id, details...)
+	}
+	return id
+}
+
+// describeSettings tells the audit trail what a credential grants. It leaves out the label, which may name a person.
+func describeSettings(s enroll.CredentialSettings) string {
+	var rules []string
+	for _, r := range s.Policy {
+		rules = append(rules, string(r.Action)+":"+r.Name)
+	}
+	return fmt.Sprintf("uses=%d expires=%s wildcards=%t template=%.64q nf=%.36q policy=%.500q", s.Uses, s.Expires.UTC().Format(time.RFC3339),
+		s.Wildcards, s.Template, s.NFInstanceID, strings.Join(rules, ","))
+}
+
+func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
+	show := func(ctx context.Context, in SerialRequest) (enroll.Record, error) {
+		serial, err := enroll.ParseSerial(in.Serial)
+		if err != nil {
+			return enroll.Record{}, err
+		}
+		admin.Target(ctx, "certificate:"+serial.Text(16))
+		found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: in.Serial}, "", 1)
+		if err == nil && len(found) == 0 {
+			err = reason.New(reason.CertificateNotIssued, "there is no certificate %x", serial)
+		}
+		if err != nil {
+			return enroll.Record{}, err
+		}
+		return found[0], nil
+	}
+	addCARoute(env, "certificates/list", "certificate.list", "Search the issued certificates, in the order of their expiry.", false,
+		func(ctx context.Context, in CertificateQuery) (admin.Page[enroll.Record], error) {
+			if strings.Contains(in.Device, "/") {
+				if id, err := deviceID(ctx, env, in.Device); err == nil {
+					in.Device = hex.EncodeToString(id[:])
+				} else if code, _ := reason.CodeOf(err); code != reason.ClientNotPublished { // A serial number may have a slash.
+					return admin.Page[enroll.Record]{}, err
+				}
+			}
+			found, err := issuer.Search(ctx, in.CertificateFilter, in.After, in.Size())
+			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), err
+		})
+	addCARoute(env, "certificates/show", "certificate.show", "Return an issued certificate.", false, show)
+	addCARoute(env, "certificates/revoke", "certificate.revoke", "Revoke a certificate, and wait until that is final.", true,
+		func(ctx context.Context, in CertificateRevocation) (enroll.Record, error) {
+			record, err := show(ctx, SerialRequest{in.Serial})
+			if err != nil {
+				return record, err
+			}
+			serial, _ := enroll.ParseSerial(record.Serial)
+			record.Status = "revoked"
+			return record, env.Issuer.Revoke(ctx, nil, serial, in.Reason)
+		})
+}
+
+func mountAccounts(env *component.Env, server *acme.Server) {
+	addCARoute(env, "acme/accounts/list", "acme-account.list", "List ACME accounts, oldest first.", false,
+		func(ctx context.Context, in AccountQuery) (admin.Page[acme.Account], error) {
+			found, err := server.Accounts(ctx, in.AccountFilter, in.After, in.Size())
+			return admin.NewPage(in.PageRequest, found, func(a acme.Account) string { return a.ID }), err
+		})
+	addCARoute(env, "acme/accounts/deactivate", "acme-account.deactivate", "Deactivate an ACME account.", true,
+		func(ctx context.Context, in IDRequest) (IDRequest, error) {
+			admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
+			return in, server.DeactivateAccount(ctx, in.ID)
+		})
+}
+
+// ownHosts returns a function that lists the host names and addresses at which clients reach the service. Components add
+// theirs while they are mounted.
+func (h *host) ownHosts(cfg *Config) func() []string {
+	h.hosts = slices.Clone(cfg.ExtraHosts)
+	for _, raw := range cfg.CA.OCSPURLs {
+		if u, err := url.Parse(raw); err == nil {
+			h.hosts = append(h.hosts, u.Hostname())
+		}
+	}
+	return func() []string { return h.hosts }
+}

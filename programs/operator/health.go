@@ -1,0 +1,49 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxLedgerAge is how old the newest checkpoint may be for the service to use the ledger.
+const maxLedgerAge = 15 * time.Minute
+
+// A meteredIssuer measures the requests for certificates.
+type meteredIssuer struct {
+	enroll.Issuer
+	seconds *prometheus.HistogramVec
+}
+
+func meter(issuer enroll.Issuer, registry prometheus.Registerer) enroll.Issuer {
+	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "quorate_service_issue_duration_seconds",
+		Help: "The time that authenticated requests for a certificate took, by result."}, []string{"result"})
+	registry.MustRegister(seconds)
+	seconds.WithLabelValues("limited") // An alert needs the series before its first increase.
+	return meteredIssuer{issuer, seconds}
+}
+
+func (m meteredIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
+	start := time.Now()
+	issued, err := m.Issuer.Issue(ctx, req)
+	result := "failed"
+	switch code, refused := reason.CodeOf(err); {
+	case err == nil:
+		result = "issued"
+	case code == reason.IssuanceLimitReached:
+		result = "limited"
+	case refused && code != reason.RequestAbandoned:
+		result = "refused"
+	case errors.Is(err, enroll.ErrPending):
+		result = "pending"
+	case errors.Is(err, enroll.ErrUnavailable):
+		result = "unavailable"
+	}
+	m.seconds.WithLabelValues(result).Observe(time.Since(start).Seconds())
+	return issued, err
+}

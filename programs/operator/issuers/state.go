@@ -1,0 +1,221 @@
+package issuers
+
+import (
+	"crypto"
+	"crypto/x509"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// An Issuer is an issuing CA.
+type Issuer struct {
+	ID    string
+	Chain []*x509.Certificate // with the issuing CA first and the root last
+	// Key and Authority are nil, and Err says why, if this instance could not open the key. Authority stays the same from
+	// one State to the next.
+	Key       crypto.Signer
+	Authority *authority.Authority
+	Err       error
+
+	issuerRow
+	notAfter time.Time // the earliest expiry in the chain
+	revoked  bool      // its root's CRL lists it
+}
+
+// Used reports whether the issuer is or has been the default.
+func (i *Issuer) Used() bool { return i.precedence > 0 }
+
+// Serves reports whether the issuer still signs CRLs and responder certificates. A retired one does so until its last
+// certificate expires, because a client that gets no answer may accept a revoked certificate.
+func (i *Issuer) Serves(now time.Time) bool {
+	return now.Before(i.notAfter) && (!i.retired || now.UnixMilli() < i.servesUntil)
+}
+
+// current reports whether clients should trust the issuer.
+func (i *Issuer) current(now time.Time) bool {
+	return !i.retired && !i.revoked && now.Before(i.notAfter)
+}
+
+func (i *Issuer) rootID() string { return ca.ID(i.Chain[len(i.Chain)-1]) }
+
+// A Root is a trust anchor of the service.
+type Root struct {
+	ID          string
+	Certificate *x509.Certificate
+	CRL         *x509.RevocationList // nil if none is installed
+
+	replaces               string
+	newWithOld, oldWithNew *x509.Certificate
+	retired                bool
+	// endorsed is set if the root has a used issuer, which the ledger's admins registered, or if such a root has certified
+	// it. Only these roots are given to clients, so one admin of the service cannot make them trust another.
+	endorsed bool
+}
+
+// A State is the service's issuers and roots at one moment. It must not be modified.
+type State struct {
+	Issuers []*Issuer // the default first, then in the order in which they last were the default
+	Roots   []*Root
+	// Signer signs new certificates, including the service's own, and protects CMP responses. It is nil if no issuer can.
+	Signer *Issuer
+	// Cross has the cross-certificates that lead from Signer's root to the other current roots.
+	Cross []*x509.Certificate
+	CAs   enroll.CAs
+
+	at time.Time
+}
+
+// Issuer returns the issuer with an id, or nil.
+func (s *State) Issuer(id string) *Issuer {
+	return find(s.Issuers, func(i *Issuer) bool { return i.ID == id })
+}
+
+// Endorsed reports whether the ledger's admins or a root of theirs have endorsed an issuer. The key of any other must
+// not sign for clients, because an admin of the service can add an issuer for any key on the machine, even the root's.
+func (s *State) Endorsed(i *Issuer) bool {
+	return i.Used() || len(i.Chain) > 1 && s.Root(i.rootID()).endorsed
+}
+
+// Root returns the root with an id, or nil.
+func (s *State) Root(id string) *Root { return find(s.Roots, func(r *Root) bool { return r.ID == id }) }
+
+func find[T any](items []*T, match func(*T) bool) *T {
+	if i := slices.IndexFunc(items, match); i >= 0 {
+		return items[i]
+	}
+	return nil
+}
+
+// derive fills in everything that follows from the issuers and the roots. An instance that lacks the default's key goes
+// on with an earlier default.
+func (s *State) derive() {
+	for _, i := range s.Issuers {
+		root := s.Root(i.rootID())
+		root.endorsed = root.endorsed || i.Used()
+		i.revoked = len(i.Chain) > 1 && authority.Lists(root.CRL, i.Chain[len(i.Chain)-2].SerialNumber)
+	}
+	for range s.Roots {
+		for _, r := range s.Roots {
+			if old := s.Root(r.replaces); old != nil && old.endorsed {
+				r.endorsed = true
+			}
+		}
+	}
+	usable := func(i *Issuer) bool { return i.Used() && i.Authority != nil && i.current(s.at) }
+	if s.Signer = find(s.Issuers, usable); s.Signer != nil {
+		s.CAs.Default = s.Signer.Authority
+	}
+	s.CAs.Chains, s.CAs.Cross = map[ledger.Hash][]*x509.Certificate{}, map[ledger.Hash][]*x509.Certificate{}
+	for _, i := range s.Issuers {
+		hash := ledger.Sum(i.Chain[0].Raw)
+		s.CAs.Chains[hash] = i.Chain
+		if s.CAs.Cross[hash], _ = s.reach(i); i == s.Signer {
+			s.Cross = s.CAs.Cross[hash]
+		}
+	}
+}
+
+// reach returns the ids of the current roots under which an issuer verifies, and the cross-certificates that this takes.
+func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
+	roots, paths := []string{i.rootID()}, [][]*x509.Certificate{i.Chain}
+	for n := 0; n < len(roots); n++ {
+		step := func(link *x509.Certificate, to *Root) {
+			if link == nil || to == nil || to.retired || !to.endorsed || slices.Contains(roots, to.ID) {
+				return
+			}
+			path := slices.Concat(paths[n][:len(paths[n])-1], []*x509.Certificate{link, to.Certificate})
+			if !authority.Lists(to.CRL, link.SerialNumber) && authority.CheckChain(path, i.Chain[0].PublicKey, s.at) == nil {
+				cross, roots, paths = append(cross, link), append(roots, to.ID), append(paths, path)
+			}
+		}
+		from := s.Root(roots[n])
+		step(from.newWithOld, s.Root(from.replaces))
+		for _, r := range s.Roots {
+			if r.replaces == from.ID {
+				step(r.oldWithNew, r)
+			}
+		}
+	}
+	return cross, roots
+}
+
+// published returns the issuers that the service lists for clients and gateways.
+func (s *State) published() []*Issuer {
+	return slices.DeleteFunc(slices.Clone(s.Issuers), func(i *Issuer) bool {
+		return !i.current(s.at) || !s.Root(i.rootID()).endorsed || !i.Used() && i.Err != nil
+	})
+}
+
+// trust returns what the protocols give to clients.
+func (s *State) trust() (t enroll.Trust) {
+	add := func(certs ...*x509.Certificate) {
+		for _, cert := range certs {
+			if !slices.ContainsFunc(t.Certificates, cert.Equal) {
+				t.Certificates = append(t.Certificates, cert)
+			}
+		}
+	}
+	add(s.CAs.Default.Chain()...)
+	for _, i := range s.published() {
+		add(i.Chain...)
+	}
+	for _, r := range s.Roots {
+		if r.retired || !r.endorsed || s.at.After(r.Certificate.NotAfter) {
+			continue
+		}
+		add(r.Certificate)
+		if old := s.Root(r.replaces); old != nil && !old.retired && s.at.Before(r.newWithOld.NotAfter) {
+			t.RootUpdates = append(t.RootUpdates, enroll.RootUpdate{OldWithOld: old.Certificate, NewWithNew: r.Certificate,
+				NewWithOld: r.newWithOld, OldWithNew: r.oldWithNew})
+		}
+	}
+	return t
+}
+
+// Directory returns what gateways read. It keeps the successors of retired roots for a gateway that pins one.
+func (s *State) Directory() (d ca.Directory) {
+	for _, i := range s.published() {
+		var chain [][]byte
+		for _, cert := range i.Chain {
+			chain = append(chain, cert.Raw)
+		}
+		d.Chains = append(d.Chains, chain)
+	}
+	for _, r := range s.Roots {
+		if r.newWithOld != nil {
+			d.Successors = append(d.Successors, r.newWithOld.Raw)
+		}
+		if r.CRL != nil && !r.retired {
+			d.RootCRLs = append(d.RootCRLs, r.CRL.Raw)
+		}
+	}
+	return d
+}
+
+// Expiries lists the issuers, roots, root CRLs and cross-certificates that are not retired.
+func (s *State) Expiries() (out []daemon.Expiry) {
+	for _, i := range s.Issuers {
+		if !i.retired {
+			out = append(out, daemon.Expiry{Kind: "issuing_ca", Name: i.ID, At: i.notAfter})
+		}
+	}
+	for _, r := range s.Roots {
+		if r.retired {
+			continue
+		}
+		out = append(out, daemon.Expiry{Kind: "root_ca", Name: r.ID, At: r.Certificate.NotAfter})
+		if r.CRL != nil {
+			out = append(out, daemon.Expiry{Kind: "root_crl", Name: r.ID, At: r.CRL.NextUpdate})
+		}
+		if old := s.Root(r.replaces); old != nil && !old.retired {
+			out = append(out, daemon.Expiry{Kind: "cross_certificate", Name: r.ID, At: r.newWithOld.NotAfter})
+		}
+	}
+	return out
+}

@@ -1,0 +1,47 @@
+package persons
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/identity/numbers"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+)
+
+// NumbersPath starts the admin routes of ported numbers. The route list returns a page of numbers.Statement.
+const NumbersPath = "/admin/numbers/"
+
+// mountNumbers keeps the ledger's copy of the number ranges current, and adds the component's readiness check.
+func (c *Component) mountNumbers(env *component.Env) {
+	c.Numbers = numbers.New(numbers.Config{DB: env.DB, Secrets: env.Secrets, Ledger: c.Ledger, Now: env.Now})
+	var tried atomic.Bool // A failure to record the ranges leaves numbers unverified, but must not stop logins.
+	env.Go(func(ctx context.Context) {
+		daemon.Every(ctx, env.Logger, "record the number ranges", time.Minute, func(ctx context.Context) error {
+			defer tried.Store(true)
+			namespaces, err1 := env.Ledger.Namespaces(ctx)
+			organisations, err2 := env.Ledger.Organisations(ctx)
+			if err := cmp.Or(err1, err2, c.Ledger.Refresh(ctx)); err != nil {
+				return err
+			}
+			return c.Numbers.RecordRanges(ctx, namespaces, organisations)
+		})
+	})
+	env.Check("persons", func(context.Context) error {
+		if err := c.Ledger.Check(); err != nil || tried.Load() {
+			return err
+		}
+		return errors.New("the number ranges have not been read yet")
+	})
+	env.Expires(c.Numbers.Expiries)
+	env.ReplaceKeys["numbers"] = c.Numbers.ReplaceKey
+	admin.Add(env.Admin, Route(NumbersPath+"list", "number.list", "List the ported numbers that the operator knows.", false),
+		func(ctx context.Context, r admin.PageRequest) (admin.Page[numbers.Statement], error) {
+			list, err := c.Numbers.Ported(ctx, r.After, r.Size())
+			return admin.NewPage(r, list, func(s numbers.Statement) string { return s.Number }), err
+		})
+}

@@ -1,0 +1,234 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/identity/access"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// ErrNoDomain means that an operator owns no DNS namespace in which its devices could be named.
+var ErrNoDomain = errors.New("the operator has no DNS namespace; see quorate namespace --help")
+
+// A registrar registers a service's CA and service key with the operator's admin keys.
+type registrar struct {
+	client     *client.Client
+	org        client.Organisation
+	namespaces []client.Namespace // the operator's DNS and PLMN namespaces, in order of their values
+	admins     []ledger.Signer
+	offer      func(*client.Client, ledger.OrgID, [][]byte) error // may be nil
+	now        func() time.Time
+}
+
+func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*registrar, error) {
+	orgs, err := c.Organisations(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(orgs, func(o client.Organisation) bool { return o.Name == ic.Organisation })
+	if i < 0 || orgs[i].Roles&ledger.RoleOperator == 0 {
+		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", ic.Organisation))
+	}
+	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, offer: ic.Offer, now: ic.Now}
+	if r.namespaces, err = c.Namespaces(ctx); err != nil {
+		return nil, err
+	}
+	r.namespaces = slices.DeleteFunc(r.namespaces, func(n client.Namespace) bool {
+		return n.Owner != r.org.ID || enroll.Domains(n) == nil
+	})
+	slices.SortFunc(r.namespaces, func(a, b client.Namespace) int { return strings.Compare(a.Value, b.Value) })
+	return r, nil
+}
+
+// homeDomain returns the 5G home network domain of the operator's first PLMN, or "" if it has none.
+func (r *registrar) homeDomain() string {
+	for _, n := range r.namespaces {
+		if n.Type == ledger.NamespacePLMN {
+			return "5gc." + enroll.Domains(n)[0]
+		}
+	}
+	return ""
+}
+
+// deviceDomain checks the chosen subdomain for devices, or returns the default if none is chosen.
+func (r *registrar) deviceDomain(chosen string) (string, error) {
+	for _, n := range r.namespaces {
+		if chosen == "" && n.Type == ledger.NamespaceDNS {
+			return "devices." + n.Value, nil
+		}
+		if slices.ContainsFunc(enroll.Domains(n), func(domain string) bool { return strings.HasSuffix(chosen, "."+domain) }) {
+			return chosen, nil
+		}
+	}
+	if chosen == "" {
+		return "", ErrNoDomain
+	}
+	return "", fmt.Errorf("the device domain %s is not below a namespace of %s", chosen, r.org.Name)
+}
+
+func (r *registrar) checkAdmins() error {
+	var given uint64
+	for _, spki := range r.org.AdminKeys {
+		if slices.ContainsFunc(r.admins, func(s ledger.Signer) bool { return s.KeyID() == ledger.Sum(spki) }) {
+			given++
+		}
+	}
+	if given < r.org.AdminM {
+		return reason.New(reason.NotAuthorised, "%s %s", offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), offer.Hint)
+	}
+	return nil
+}
+
+// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's namespaces, unless
+// that is done. admins and offer are as in [InitConfig].
+func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins []ledger.Signer,
+	offer func(*client.Client, ledger.OrgID, [][]byte) error) error {
+	policy := cfg.Path(trustpolicy.CopyName) // The service renews this copy, once it has run.
+	if _, err := os.Stat(policy); err != nil {
+		policy = cfg.Path(cfg.Ledger.Policy)
+	}
+	c, err := LedgerClient(cfg.Ledger.Nodes, policy, nil, time.Now)
+	if err != nil {
+		return err
+	}
+	r, err := newRegistrar(ctx, c, InitConfig{Organisation: cfg.Organisation.Name, Admins: admins, Offer: offer, Now: time.Now})
+	if err != nil {
+		return err
+	}
+	return r.register(ctx, ca, key, nil)
+}
+
+// register submits the registrations that the ledger lacks, in one transaction. The service key may be nil.
+func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, serviceKey crypto.Signer) error {
+	caBody, err := r.caRegistration(ctx, ca, caKey)
+	if err != nil {
+		return fmt.Errorf("registering the CA: %w", err)
+	}
+	var bodies [][]byte
+	if serviceKey != nil {
+		if bodies, err = r.keyRegistration(ctx, serviceKey); err != nil {
+			return fmt.Errorf("registering the service key: %w", err)
+		}
+	}
+	if caBody != nil {
+		bodies = slices.Insert(bodies, 0, caBody)
+	}
+	if len(bodies) == 0 {
+		return nil
+	}
+	if r.offer != nil {
+		return r.offer(r.client, r.org.ID, bodies)
+	}
+	if err := r.checkAdmins(); err != nil {
+		return err
+	}
+	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)
+	if err != nil {
+		return fmt.Errorf("submitting the registration: %w", err)
+	}
+	for i, v := range result.Verdicts {
+		if v.Code.OK() {
+			continue
+		}
+		if i == 0 && caBody != nil {
+			return reason.New(v.Code, "the ledger refused the CA")
+		}
+		return reason.New(v.Code, "the ledger refused the service key")
+	}
+	return nil
+}
+
+// caRegistration returns the operation that registers the CA for all the namespaces, or nil if that is done.
+func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
+	signer, _, err := input.SignerOf(key, nil)
+	if err != nil {
+		return nil, err
+	}
+	op := ledger.CA{Owner: r.org.ID, Certificate: ca.Raw, Alg: signer.Alg()}
+	for _, n := range r.namespaces {
+		op.Namespaces = append(op.Namespaces, n.ID)
+	}
+	slices.SortFunc(op.Namespaces, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })
+	registered, err := r.client.Authorities(ctx)
+	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
+		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && slices.Equal(a.Namespaces, op.Namespaces)
+	}) {
+		return nil, err
+	}
+	if op.Possession, err = signer.SignCOSE(ledger.CAMessage(op.Owner, ca.Raw)); err != nil {
+		return nil, err
+	}
+	return ledger.EncodeBody(ledger.OpCA, op), nil
+}
+
+// keyRegistration returns the operation that registers the service key with the organisation's quotas and its
+// standard contracts. For a key that is registered, it returns the result of missingAccess.
+func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][]byte, error) {
+	signer, spki, err := input.SignerOf(key, nil)
+	if err != nil {
+		return nil, err
+	}
+	known, err := r.client.RegisteredKey(ctx, signer.KeyID())
+	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
+		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
+	}
+	if err == nil && known.Line.Rights&ledger.RightCall != 0 {
+		return r.missingAccess(ctx, signer.KeyID())
+	}
+	if !errors.Is(err, ledger.ErrNotFound) {
+		return nil, err
+	}
+	op := ledger.LineKey{Owner: r.org.ID, SPKI: spki, Alg: signer.Alg(), Rights: ledger.ServiceRights(r.org.Roles),
+		QuotaDay: r.org.QuotaDay, QuotaTotal: r.org.QuotaTotal}
+	op.Calls, op.Roles = access.Standard(r.org.Roles)
+	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
+		return nil, err
+	}
+	return [][]byte{ledger.EncodeBody(ledger.OpLineKey, op)}, nil
+}
+
+// missingAccess returns the operations that give a registered key the standard rights and roles that it never had in the
+// deployed contracts. It does not restore what the admins have narrowed or taken away.
+func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies [][]byte, _ error) {
+	get := ledger.RecordsOf(ctx, r.client)
+	addIfAbsent := func(name string, kind ledger.RecordKind, recordKey, body []byte) error {
+		record, err := get(kind, recordKey)
+		if err != nil || record != nil {
+			return err
+		}
+		deployed, err := ledger.ReadContract(get, name)
+		if deployed != nil {
+			bodies = append(bodies, body)
+		}
+		return err
+	}
+	calls, roles := access.Standard(r.org.Roles)
+	for _, c := range calls {
+		body := ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: c})
+		if err := addIfAbsent(c.Contract, ledger.RecordCallRight, ledger.CallRightKey(key, c.Contract), body); err != nil {
+			return nil, err
+		}
+	}
+	for _, x := range roles {
+		body := ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{Contract: x.Contract, Organisation: r.org.ID, Key: key, Role: x.Role})
+		if err := addIfAbsent(x.Contract, ledger.RecordRoles, ledger.RolesKey(x.Contract, key, r.org.ID), body); err != nil {
+			return nil, err
+		}
+	}
+	return bodies, nil
+}

@@ -1,0 +1,212 @@
+// Package operator assembles "quorate serve", an operator's service. [Init] creates a service's keys, CA and
+// configuration, and [Start] runs it. The table in components.go lists what it serves.
+package operator
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/follow"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store/secrets"
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+)
+
+// A Service is a running service. Stopping it lets the requests in progress finish, ends the background work and closes
+// the database. The journal keeps what is unfinished.
+type Service struct {
+	*daemon.Daemon
+	// Env is what the components got, without any settings. Tests and demos use it to reach the service's parts.
+	Env component.Env
+	// Keeper anchors the audit trail, and knows whether the database may be used.
+	Keeper *audittrail.Keeper
+}
+
+// Start starts a service. It does not need the ledger to be reachable; see [daemon.Daemon.WaitReady]. The context covers
+// only the start.
+func Start(ctx context.Context, cfg *Config, opts daemon.Options) (*Service, error) {
+	d, err := daemon.New(cfg.Settings, opts)
+	if err != nil {
+		return nil, err
+	}
+	s := &Service{Daemon: d}
+	if err := s.assemble(ctx, cfg); err != nil {
+		return nil, errors.Join(err, d.Stop())
+	}
+	d.Start()
+	return s, nil
+}
+
+func (s *Service) assemble(ctx context.Context, cfg *Config) error {
+	h := &host{Daemon: s.Daemon, certificate: &listenerCertificate{now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
+	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
+		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
+	// Each step fills in the parts of s.Env that the later ones use, so their order matters.
+	if err := s.connect(ctx, cfg); err != nil {
+		return err
+	}
+	if err := s.keepTrail(ctx, cfg); err != nil {
+		return err
+	}
+	if err := s.openAdminAPI(cfg); err != nil {
+		return err
+	}
+	s.watchServiceKey(cfg)
+	s.WatchDisk(cfg.Dir)
+	if source := cfg.databaseSource(); !strings.Contains(source, "://") {
+		s.WatchDisk(filepath.Dir(source))
+	}
+	if err := s.openMirror(cfg); err != nil {
+		return err
+	}
+	ca, err := s.openIssuers(ctx, cfg, h.certificate)
+	if err != nil {
+		return fmt.Errorf("opening the CA: %w", err)
+	}
+	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
+		return err
+	}
+	guarded := s.guardedEnv()
+	for _, c := range components(ca) {
+		if slices.Contains(cfg.Disabled, c.name) {
+			continue
+		}
+		env := s.Env
+		if slices.Contains(c.needs, "database") { // Such a component must stop if the database was restored.
+			env, c.needs = guarded, append(slices.Clip(c.needs), "restore")
+		}
+		env.Settings, env.Logger = cfg.Components[c.name], s.Log.With("component", c.name)
+		if err := c.mount(ctx, &env); err != nil {
+			return fmt.Errorf("starting the component %s: %w", c.name, err)
+		}
+		s.Needs(c.name, c.needs...)
+	}
+	// These listeners open last, so that no client sees a service with only some of its routes.
+	if err := errors.Join(h.Listen(cfg.HTTPS, s.Env.HTTPS), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP))); err != nil {
+		return err
+	}
+	if _, err = h.certificate.get(); errors.Is(err, errNoSigner) {
+		s.Log.Error("cannot sign the TLS certificate", "error", err)
+		return nil // The admin API has its own certificate, so an admin can add an issuer.
+	}
+	return err
+}
+
+// connect opens the service key, the ledger client and the database.
+func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
+	env := &s.Env
+	if env.Organisation, err = cfg.organisation(); err != nil {
+		return err
+	}
+	key, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	if env.ServiceKey, _, err = input.SignerOf(key, err); err != nil {
+		return fmt.Errorf("opening the service key: %w", err)
+	}
+	s.checkKey("service_signer", func() crypto.Signer { return key })
+	nodes := newNodeClient(time.Minute)
+	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
+	policy, err := openPolicy(cfg, nodes, env.Now, env.Logger)
+	if err != nil {
+		return err
+	}
+	env.Ledger = policy.Client()
+	s.Go(policy.Run)
+	policy.Monitor(s.Daemon)
+	s.Check("ledger", func(ctx context.Context) error {
+		if errors.Is(env.Mirror.Err(), follow.ErrAbandoned) {
+			return follow.ErrAbandoned // The log says how to reset the service.
+		}
+		return trustpolicy.CheckLedger(ctx, env.Ledger, env.Now(), maxLedgerAge)
+	})
+
+	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
+		return err
+	}
+	s.OnClose(env.DB.Close)
+	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
+		return err
+	}
+	if env.Trail, err = audittrail.New(ctx, audittrail.Config{DB: env.DB, Secrets: env.Secrets, Logger: env.Logger, Now: env.Now}); err != nil {
+		return err
+	}
+	s.Check("database", func(ctx context.Context) error {
+		if env.DB.PingContext(ctx) != nil {
+			return errors.New("the database does not answer") // The cause may name a user or a host.
+		}
+		if env.Secrets.Check(ctx) != nil {
+			return errors.New("this instance lacks the key for the database's secrets; see quorate serve --check")
+		}
+		return nil
+	})
+	return nil
+}
+
+func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.Logger) (*trustpolicy.Keeper, error) {
+	return trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
+		Client: ledgerConfig(cfg.Ledger.Nodes, via, now), Log: log,
+		Classical: true}) // Devices and apps get the proofs that the service fetches.
+}
+
+func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
+	env := &s.Env
+	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now, Independent: ca.cfg.CA.IndependentActivations}
+	cas := func() *enroll.CAs { return &ca.State().CAs }
+	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
+		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
+		Retention: retention(ca.cfg.Audit.JournalRetentionDays), Trail: env.Trail, Outbound: env.Outbound, Logger: env.Logger, Now: env.Now})
+	if err != nil {
+		return err
+	}
+	env.Issuer = meter(issuer, env.Metrics)
+	env.Credentials = issuer.Credentials()
+	mountCredentials(env)
+	mountCertificateSearch(env, issuer)
+	mountVendorRevocations(env, issuer)
+	mountTemplates(env, issuer)
+	mountInventory(env, issuer.Catalog(), issuer.Foreign())
+	mountForeign(env, issuer.Foreign())
+	s.Go(func(ctx context.Context) {
+		s.Keeper.Wait(ctx)
+		issuer.Run(ctx)
+	})
+	return nil
+}
+
+func newNodeClient(timeout time.Duration) *http.Client {
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConnsPerHost = 32
+	return outbound.WithoutRedirects(&http.Client{Transport: transport, Timeout: timeout})
+}
+
+// LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be nil.
+func LedgerClient(nodes []string, policyFile string, via *http.Client, now func() time.Time) (*client.Client, error) {
+	policy, err := input.ReadPolicy(policyFile)
+	if err != nil {
+		return nil, err
+	}
+	cfg := ledgerConfig(nodes, via, now)
+	cfg.Policy, cfg.Channel = policy, path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
+	return client.New(cfg)
+}
+
+// ledgerConfig returns the settings of a service's client, without the trust policy and the channel.
+func ledgerConfig(nodes []string, via *http.Client, now func() time.Time) client.Config {
+	return client.Config{Nodes: slices.Clone(nodes), HTTP: via, Now: now, MaxAge: time.Minute}
+}

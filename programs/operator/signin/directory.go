@@ -1,0 +1,160 @@
+package signin
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/identity/endpoints"
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The provider's entry among an organisation's services in the endpoints contract.
+const (
+	serviceID   = "login"
+	serviceType = "OpenIDProvider"
+)
+
+// A directory implements oidc.Directory with the endpoints contract.
+type directory struct {
+	ledger registry.Ledger
+	caller *client.Caller
+	log    *slog.Logger
+
+	names atomic.Pointer[[]string] // of the active operators, sorted; nil before the first Sync
+	ready atomic.Bool              // whether a Sync has succeeded
+
+	legalNames atomic.Pointer[map[string]string] // by short name; nil before the first Sync
+
+	decoded sync.Map // from an operator's name to its latest *decoded
+}
+
+func (d *directory) check(context.Context) error {
+	if !d.ready.Load() {
+		return errors.New("the issuer and its token keys are not on the ledger yet")
+	}
+	return nil
+}
+
+func (d *directory) record(name string) (*endpoints.Record, error) {
+	value, err := d.ledger.Get(endpoints.Name, name)
+	if err != nil || value == nil {
+		return new(endpoints.Record), err
+	}
+	return endpoints.Decode(value)
+}
+
+// Operators implements oidc.Directory.
+func (d *directory) Operators() (list []oidc.Operator, err error) {
+	names := d.names.Load()
+	if names == nil {
+		return nil, reason.New(reason.RegistryStale, "the list of operators has not been read yet")
+	}
+	for _, name := range *names {
+		o, err := d.operator(name)
+		if err != nil {
+			return nil, err
+		}
+		if o.Issuer != "" {
+			list = append(list, o)
+		}
+	}
+	return list, nil
+}
+
+// LegalName implements oidc.Directory.
+func (d *directory) LegalName(operator string) string {
+	if names := d.legalNames.Load(); names != nil {
+		return (*names)[operator]
+	}
+	return ""
+}
+
+// A decoded is an operator with the ledger value that describes it.
+type decoded struct {
+	value    []byte
+	operator oidc.Operator
+}
+
+// operator returns what an operator has published. Every sign-in page lists the operators, so it decodes a value only once.
+func (d *directory) operator(name string) (oidc.Operator, error) {
+	value, err := d.ledger.Get(endpoints.Name, name)
+	if err != nil || value == nil {
+		return oidc.Operator{}, err
+	}
+	if last, ok := d.decoded.Load(name); ok && bytes.Equal(last.(*decoded).value, value) {
+		return last.(*decoded).operator, nil
+	}
+	r, err := endpoints.Decode(value)
+	if err != nil {
+		return oidc.Operator{}, err
+	}
+	o := oidc.Operator{Name: name, Issuer: r.Service(serviceID), Keys: tokenKeys(r).KeySet().Keys}
+	d.decoded.Store(name, &decoded{bytes.Clone(value), o})
+	return o, nil
+}
+
+// tokenKeys returns a record with only the provider's keys.
+func tokenKeys(r *endpoints.Record) *endpoints.Record {
+	return &endpoints.Record{Keys: slices.DeleteFunc(slices.Clone(r.Keys), func(k endpoints.Key) bool {
+		return !strings.HasPrefix(k["kid"], oidc.KeyIDPrefix)
+	})}
+}
+
+// Sync implements oidc.Directory.
+func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
+	if err := d.ledger.Refresh(ctx); err != nil {
+		return err
+	}
+	legalNames, err := registry.LegalNames(ctx, d.caller.Client)
+	if err != nil {
+		return err
+	}
+	d.legalNames.Store(&legalNames)
+	d.names.Store(new(slices.Sorted(maps.Keys(legalNames))))
+
+	err = d.publish(ctx, self)
+	if code, _ := reason.CodeOf(err); code == reason.UnknownContract {
+		d.log.Warn("login across operators is unavailable, because the contract endpoints is not deployed")
+	} else if err != nil {
+		return err
+	}
+	d.ready.Store(true)
+	return nil
+}
+
+func (d *directory) publish(ctx context.Context, self oidc.Operator) error {
+	old, err := d.record(self.Name)
+	if err != nil {
+		return err
+	}
+	stale := map[string]bool{}
+	for _, key := range tokenKeys(old).Keys {
+		stale[key["kid"]] = true
+	}
+	update := endpoints.Record{Services: []endpoints.Service{{ID: serviceID, Type: serviceType, URL: self.Issuer}}}
+	for _, jwk := range self.Keys {
+		if stale[jwk.KeyID] { // A key's id is its hash.
+			delete(stale, jwk.KeyID)
+			continue
+		}
+		key, err := endpoints.NewKey(jwk)
+		if err != nil {
+			return err
+		}
+		update.Keys = append(update.Keys, key)
+	}
+	if old.Service(serviceID) == self.Issuer && len(update.Keys)+len(stale) == 0 {
+		return nil
+	}
+	return endpoints.Update(ctx, d.caller, update, slices.Sorted(maps.Keys(stale))...)
+}

@@ -1,0 +1,209 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/enroll/foreign"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The inputs and outputs of the admin routes for templates and the inventory.
+type (
+	// A TemplateName names one template.
+	TemplateName struct {
+		Name string `json:"name"`
+	}
+	// A TemplateSource is a template with the name of its file, which errors show.
+	TemplateSource struct {
+		authority.Definition
+		File string `json:"file,omitempty"`
+	}
+	// A TemplateDefault chooses the template for the devices of a profile.
+	TemplateDefault struct {
+		Profile string `json:"profile"`
+		Name    string `json:"name"`
+	}
+	// A RenderRequest asks what a template gives to a device, or to a system with some names. The template is the given
+	// text, or else the one of the given name, or else the device's own.
+	RenderRequest struct {
+		TemplateSource
+		Device string       `json:"device,omitempty"` // VENDOR/SERIAL
+		Names  enroll.Names `json:"names,omitzero"`
+	}
+	// A Rendering describes a certificate that was not signed.
+	Rendering struct {
+		Subject     string    `json:"subject"`
+		DNSNames    []string  `json:"dns_names,omitempty"`
+		IPAddresses []string  `json:"ip_addresses,omitempty"`
+		URIs        []string  `json:"uris,omitempty"`
+		Zone        string    `json:"zone,omitempty"`
+		Policies    []string  `json:"policies,omitempty"`
+		Purposes    []string  `json:"purposes,omitempty"` // the extended key usages
+		NotAfter    time.Time `json:"not_after"`
+	}
+	// A DeviceName names one row of the inventory.
+	DeviceName struct {
+		Device string `json:"device"` // VENDOR/SERIAL
+	}
+)
+
+func mountTemplates(env *component.Env, issuer *enroll.Service) {
+	c := issuer.Catalog()
+	// then names a template in the audit trail, and describes it if a change has succeeded.
+	then := func(ctx context.Context, name string, err error) (catalog.Template, error) {
+		admin.Target(ctx, fmt.Sprintf("template:%.63s", name))
+		if err != nil {
+			return catalog.Template{}, err
+		}
+		return c.Template(ctx, name)
+	}
+	addCARoute(env, "templates/add", "template.add", "Check and add a template.", false,
+		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
+			return then(ctx, in.Name, c.Add(ctx, in.Definition, in.File))
+		})
+	addCARoute(env, "templates/update", "template.update", "Replace the text, the validity or the key types of a template.", false,
+		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
+			return then(ctx, in.Name, c.Update(ctx, in.Definition, in.File))
+		})
+	addCARoute(env, "templates/default", "template.default", "Choose the template for the devices of a profile.", false,
+		func(ctx context.Context, in TemplateDefault) (catalog.Template, error) {
+			return then(ctx, in.Name, c.SetDefault(ctx, in.Profile, in.Name))
+		})
+	addCARoute(env, "templates/show", "template.show", "Return a template.", false,
+		func(ctx context.Context, in TemplateName) (catalog.Template, error) { return then(ctx, in.Name, nil) })
+	addCARoute(env, "templates/list", "template.list", "List the templates, without their texts.", false,
+		func(ctx context.Context, in admin.PageRequest) (admin.Page[catalog.Template], error) {
+			found, err := c.Templates(ctx, in.After, in.Size())
+			return admin.NewPage(in, found, func(t catalog.Template) string { return t.Name }), err
+		})
+	addCARoute(env, "templates/remove", "template.remove", "Remove a template that nothing uses.", false,
+		func(ctx context.Context, in TemplateName) (TemplateName, error) {
+			admin.Target(ctx, fmt.Sprintf("template:%.63s", in.Name))
+			return in, c.Remove(ctx, in.Name)
+		})
+	addCARoute(env, "templates/render", "template.render", "Describe the certificate that a template gives, without signing it.", false,
+		func(ctx context.Context, in RenderRequest) (Rendering, error) { return render(ctx, env, issuer, in) })
+}
+
+func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registry) {
+	target := func(ctx context.Context, device string) string {
+		admin.Target(ctx, fmt.Sprintf("device:%.200s", device))
+		return device
+	}
+	addCARoute(env, "inventory/import", "inventory.import", "Send the next rows of an import, or finish it.", false,
+		func(ctx context.Context, in catalog.Part) (catalog.Progress, error) {
+			known := map[string]bool{}
+			for _, row := range in.Rows {
+				if !known[row.Vendor] {
+					if err := checkVendor(ctx, env, cas, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line)); err != nil {
+						return catalog.Progress{}, err
+					}
+					known[row.Vendor] = true
+				}
+			}
+			progress, err := c.Advance(ctx, in)
+			admin.Target(ctx, fmt.Sprint("import:", progress.Import))
+			return progress, err
+		})
+	addCARoute(env, "inventory/list", "inventory.list", "List the rows of the inventory.", false,
+		func(ctx context.Context, in admin.PageRequest) (admin.Page[catalog.Row], error) {
+			found, err := c.Rows(ctx, in.After, in.Size())
+			return admin.NewPage(in, found, catalog.Row.Device), err
+		})
+	addCARoute(env, "inventory/show", "inventory.show", "Return the row of a device.", false,
+		func(ctx context.Context, in DeviceName) (catalog.Row, error) {
+			return c.Row(ctx, target(ctx, in.Device))
+		})
+	addCARoute(env, "inventory/update", "inventory.update", "Change or add the row of a device.", false,
+		func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
+			vendor, _, _ := strings.Cut(target(ctx, in.Device), "/")
+			if err := checkVendor(ctx, env, cas, vendor, in.Device); err != nil {
+				return catalog.Row{}, err
+			}
+			return c.UpdateRow(ctx, in)
+		})
+	addCARoute(env, "inventory/remove", "inventory.remove", "Remove the row of a device.", false,
+		func(ctx context.Context, in DeviceName) (DeviceName, error) {
+			return in, c.RemoveRow(ctx, target(ctx, in.Device))
+		})
+}
+
+// checkVendor refuses a misspelt vendor, because its row would reserve names and never apply to a device.
+func checkVendor(ctx context.Context, env *component.Env, cas *foreign.Registry, vendor, position string) error {
+	if ledger.ValidForeignName(vendor) {
+		return cas.Check(ctx, vendor)
+	}
+	_, err := env.Ledger.Organisation(ctx, vendor)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return reason.New(reason.InventoryInvalid, "%.200s: the ledger has no organisation %.64q", position, vendor)
+	}
+	return err
+}
+
+func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in RenderRequest) (out Rendering, err error) {
+	var program *authority.Program
+	switch {
+	case in.Text != "":
+		in.Name = cmp.Or(in.Name, "draft")
+		program, err = issuer.Catalog().Compile(in.Definition, in.File)
+	case in.Name != "":
+		program, err = issuer.Catalog().Program(ctx, in.Name)
+	case in.Device == "":
+		err = reason.New(reason.BadRequest, "name a template or a device")
+	}
+	var device ledger.Hash
+	if err == nil && in.Device != "" {
+		device, err = deviceID(ctx, env, in.Device)
+	}
+	if err != nil {
+		return out, err
+	}
+	cert, err := issuer.Render(ctx, program, device, in.Names)
+	if code, _ := reason.CodeOf(err); code == reason.ClientNotPublished {
+		err = reason.New(code, "the device %s is not published", in.Device)
+	}
+	if err != nil {
+		return out, err
+	}
+	return Rendering{Subject: cert.Subject.String(), DNSNames: cert.DNSNames, IPAddresses: texts(cert.IPAddresses), URIs: texts(cert.URIs),
+		Zone:     authority.ZoneOf(cert),
+		Policies: texts(cert.Policies), Purposes: append(texts(cert.ExtKeyUsage), texts(cert.UnknownExtKeyUsage)...), NotAfter: cert.NotAfter}, nil
+}
+
+// deviceID returns the ledger's id of a device that is named as VENDOR/SERIAL.
+func deviceID(ctx context.Context, env *component.Env, device string) (ledger.Hash, error) {
+	vendor, serial, _ := strings.Cut(device, "/")
+	if ledger.ValidForeignName(vendor) {
+		return ledger.Device(env.Organisation.ID, ledger.DeviceForeign, device), nil
+	}
+	org, err := env.Ledger.Organisation(ctx, vendor)
+	if errors.Is(err, ledger.ErrNotFound) {
+		err = reason.New(reason.ClientNotPublished, "there is no organisation %q; name a device as VENDOR/SERIAL", vendor)
+	}
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	var owner ledger.OrgID
+	id, err := hex.DecodeString(org.ID)
+	copy(owner[:], id)
+	return ledger.Device(owner, ledger.DeviceSerial, serial), err
+}
+
+func texts[T fmt.Stringer](values []T) (out []string) {
+	for _, v := range values {
+		out = append(out, v.String())
+	}
+	return out
+}

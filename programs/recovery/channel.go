@@ -1,0 +1,86 @@
+// Package recovery backs up and restores a member's node, and continues a channel after a quorum has lost its data.
+//
+// A backup holds the public log and nothing that records what the member has signed. A restored member therefore asks a
+// quorum of its peers, like one that has lost everything. If no quorum can answer, the members agree on a plan: the
+// latest position that a quorum is proved to have reached, and a new log to continue in. A quorum of governance keys
+// signs the plan, and each member then seals all earlier logs there. See docs/decisions/16-lost-quorum.md.
+//
+// No copy of the log is trusted. Every block is validated again before a member uses it.
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+)
+
+// A Channel is one ledger at one member.
+type Channel struct {
+	Name    string
+	ID      ledger.Hash
+	Genesis []byte // the genesis block, which is trusted
+	Data    string // the node's data directory; it need not exist
+
+	settings string // the directory of a further channel; empty for the main channel
+	replica  bool
+}
+
+// Channels returns a member's main channel, followed by the further channels that it has a directory for.
+func Channels(c *member.Config) ([]Channel, error) {
+	all := []Channel{{Name: c.Set.Channel, ID: c.ChannelID, Genesis: c.GenesisBlock, Data: c.Data}}
+	entries, err := os.ReadDir(c.Channels)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if e.IsDir() && ledger.ValidName(e.Name()) {
+			further, err := readFurther(c, filepath.Join(c.Channels, e.Name()), e.Name())
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, further)
+		}
+	}
+	return all, nil
+}
+
+// readFurther reads the directory of a further channel.
+func readFurther(c *member.Config, dir, name string) (Channel, error) {
+	x, err := member.ReadChannel(dir, name, &member.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member)
+	if err != nil {
+		return Channel{}, fmt.Errorf("channel %s: %w", name, err)
+	}
+	return Channel{Name: name, ID: x.ID, Genesis: x.GenesisBlock, Data: x.Data, settings: dir}, nil
+}
+
+// scratch returns the directory in which new data is built, before it replaces c.Data.
+func (c Channel) scratch() string { return c.Data + bootstrap.RecoveringSuffix }
+
+// hasOneMember reports whether the channel has only one member. Such a channel cannot seal a log, so its plans continue
+// the same one.
+func (c Channel) hasOneMember() bool {
+	set, err := bootstrap.GenesisMembers(c.Genesis)
+	return err == nil && len(set.Members) == 1
+}
+
+// rebuild validates a source's log into the scratch directory.
+func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Rebuilt, error) {
+	if err := os.RemoveAll(c.scratch()); err != nil {
+		return nil, err
+	}
+	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
+	if c.replica {
+		cfg.Rejoin, cfg.Replica = false, &node.ReplicaConfig{}
+	}
+	return node.Rebuild(ctx, cfg, s.note, s.bundles)
+}

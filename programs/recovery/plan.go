@@ -1,0 +1,128 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxLogGap is how far above the open log the commit protocol accepts an opening.
+const maxLogGap = 16
+
+// Terms are the choices that go into a plan.
+type Terms struct {
+	Members []string  // the members whose governance keys will sign; at least a quorum
+	Expires time.Time // no member applies the plan after this time
+	Log     uint64    // the log to open; 0 chooses one
+}
+
+// Plan returns the unsigned plan to continue from the surveyed position.
+func (s *Survey) Plan(t Terms) (*offer.File, error) {
+	set, err := s.best.Members()
+	if err != nil {
+		return nil, err
+	}
+	var signers, blockKeys []ledger.Hash
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(t.Members))) {
+		m := set.ByName(name)
+		if m == nil {
+			return nil, fmt.Errorf("%q is not among the members %v", name, set.Names())
+		}
+		signers, blockKeys = append(signers, ledger.Sum(m.Keys[ledger.KeyGovernance])), append(blockKeys, ledger.Sum(m.Keys[ledger.KeyBlock]))
+	}
+	if uint64(len(signers)) < set.Quorum {
+		return nil, reason.New(reason.BadApproval, "a plan needs the governance keys of %d members, but names %d; add --member", set.Quorum, len(signers))
+	}
+	plan := s.best.Plan(t.Log)
+	if t.Log == 0 && !s.channel.hasOneMember() {
+		plan.Log = max(plan.Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
+		for !slices.Contains(blockKeys, set.Proposer(plan.Log)) { // An absent proposer would delay the opening.
+			plan.Log++
+		}
+	}
+	if err := s.checkLog(&plan); err != nil {
+		return nil, err
+	}
+	return offer.New(offer.Terms{Channel: s.channel.ID, Expires: t.Expires, Signers: signers}, [][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
+}
+
+// checkLog checks that the plan's log can be opened, and that this member has promised nothing about it.
+func (s *Survey) checkLog(p *layout.Plan) error {
+	if s.channel.hasOneMember() {
+		if p.Log != p.Start.Log {
+			return reason.New(reason.BadApproval, "the plan opens log %d, but a channel with one member stays in log %d", p.Log, p.Start.Log)
+		}
+		return nil
+	}
+	if first, last := p.Start.Log+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap; p.Log < first || p.Log > last {
+		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d", p.Log, first, last)
+	}
+	if sealed := s.own.promises().Sealed; sealed >= p.Log {
+		return reason.New(reason.BadApproval, "the plan opens log %d, but this member has already sealed the logs below %d; "+
+			"if it has applied this plan, start its node, and otherwise write a plan with --log %d", p.Log, sealed, sealed+1)
+	}
+	return nil
+}
+
+// Check returns an error unless a plan is for this channel, has not expired, and starts at the surveyed position. It does
+// not look at the signatures. The error has the code reason.StaleCopy if a source proves a later position.
+func (s *Survey) Check(f *offer.File, now time.Time) error {
+	p := f.Plan()
+	switch {
+	case p == nil:
+		return reason.New(reason.BadApproval, "the file is not a recovery plan")
+	case f.Channel != s.channel.ID:
+		return reason.New(reason.BadApproval, "the plan is for channel %x, but %s has the id %x", f.Channel, s.channel.Name, s.channel.ID)
+	}
+	if err := f.CheckExpiry(now); err != nil {
+		return err
+	}
+	switch have := s.best.Plan(p.Log); {
+	case have.Start.Compare(p.Start) > 0:
+		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; "+
+			"if the channel is running again, use quorate node restore or quorate recover", s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
+	case have != *p:
+		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, but the plan starts at height %d of log %d with root %x; "+
+			"pass the sources that the plan was written from", have.Start.Height, have.Start.Log, have.Root, p.Start.Height, p.Start.Log, p.Root)
+	}
+	return s.checkLog(p)
+}
+
+// Apply checks a plan and its signatures, and replaces the member's data directory with one that continues from the
+// plan's start. It returns the new name of the previous directory, or "" if there was none. Only Close may follow.
+func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error) {
+	if err := s.Check(f, now); err != nil {
+		return "", err
+	}
+	if missing := len(f.Missing()); missing > 0 {
+		return "", reason.New(reason.BadApproval, "%d of %d governance keys have signed the plan", len(f.Signers)-missing, len(f.Signers))
+	}
+	tx, err := f.Transaction()
+	if err == nil {
+		err = s.best.CheckApproval(tx)
+	}
+	if err != nil {
+		return "", reason.New(reason.BadApproval, "%v", err)
+	}
+	// The node submits its pending revocations and crash statements again once the new log is open.
+	kept := slices.Concat(keptFiles, []string{layout.Pending + "/*", layout.Statements + "/*"})
+	c, log := s.channel, f.Plan().Log
+	if err := errors.Join(s.best.Seal(log), s.best.Close(), copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
+		return "", err
+	}
+	if bootstrap.RemoveIfEmpty(c.Data) != nil {
+		previous = fmt.Sprintf("%s.before-log-%d", c.Data, log)
+		if err := os.Rename(c.Data, previous); err != nil {
+			return "", err
+		}
+	}
+	return previous, rename(c.scratch(), c.Data)
+}
