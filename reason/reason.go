@@ -1,26 +1,22 @@
 // Package reason is the table of reason codes, which say why an operation, a request or a proof was rejected.
 //
 // Codes appear on the log and in HTTP problem details, so a number is never reused and never changes its meaning. The
-// sentence that goes with a code may be reworded. ranges.go lists the ranges of codes and explains how to add one.
+// sentence that goes with a code may be reworded. One call of code declares a reason, within one of the [Ranges].
 // "go generate ./reason" rewrites docs/reference/reasons.md from the table.
 package reason
 
 //go:generate go run ./gendoc ../docs/reference/reasons.md
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 )
 
 // Code is a stable reason number. Zero means accepted.
 type Code uint16
-
-// Outcomes that are not refusals.
-const (
-	Accepted         Code = 0 // the operation is on the log
-	AlreadyPublished Code = 1 // the same certificate by the same owner is already on the log; nothing was added
-	NotApplied       Code = 2 // undone because another operation of an all-or-nothing transaction was refused
-)
 
 // Reason is one row of the table.
 type Reason struct {
@@ -29,31 +25,21 @@ type Reason struct {
 	Sentence string // what happened and what to do, for a person
 }
 
-var outcomes = []Reason{
-	{Accepted, "accepted", "The operation was accepted and is on the log."},
-	{AlreadyPublished, "already-published", "The same owner has already published this certificate. The earlier receipt remains valid."},
-	{NotApplied, "not-applied", "Another operation of this all-or-nothing transaction was refused, so this one was undone."},
+// table has the row of every code. It is complete once the package's variables exist, and never changes afterwards.
+var table = map[Code]Reason{}
+
+// code declares a reason. It panics if the number is taken, so that no program starts with an ambiguous code.
+func code(c Code, slug, sentence string) Code {
+	if other, taken := table[c]; taken {
+		panic(fmt.Sprintf("the reasons %s and %s both have the code %d", other.Slug, slug, uint16(c)))
+	}
+	table[c] = Reason{c, slug, sentence}
+	return c
 }
 
 // All returns every row, in order of code. The slice is the caller's own.
 func All() []Reason {
-	var all []Reason
-	for _, r := range ranges {
-		all = append(all, r.Reasons...)
-	}
-	return all
-}
-
-// find returns the first row for which wanted returns true.
-func find(wanted func(*Reason) bool) (Reason, bool) {
-	for _, r := range ranges {
-		for i := range r.Reasons {
-			if wanted(&r.Reasons[i]) {
-				return r.Reasons[i], true
-			}
-		}
-	}
-	return Reason{}, false
+	return slices.SortedFunc(maps.Values(table), func(a, b Reason) int { return cmp.Compare(a.Code, b.Code) })
 }
 
 // Of returns the row of a code. For an unknown code, it returns a row that says that the code is unknown.
@@ -61,7 +47,7 @@ func Of(c Code) Reason {
 	if own, ok := c.Refusal(); ok && own > 0 {
 		return contractRefusal(c)
 	}
-	if r, ok := find(func(r *Reason) bool { return r.Code == c }); ok {
+	if r, ok := table[c]; ok {
 		return r
 	}
 	return Reason{c, fmt.Sprintf("code-%d", uint16(c)), "This build does not know the reason code. Use a newer build."}
@@ -69,7 +55,12 @@ func Of(c Code) Reason {
 
 // BySlug returns the row of a slug.
 func BySlug(slug string) (Reason, bool) {
-	return find(func(r *Reason) bool { return r.Slug == slug })
+	for _, r := range table {
+		if r.Slug == slug {
+			return r, true
+		}
+	}
+	return Reason{}, false
 }
 
 func (c Code) String() string { return Of(c).Slug }
@@ -79,7 +70,7 @@ func (c Code) OK() bool { return c == Accepted || c == AlreadyPublished }
 
 // Verdict reports whether this build knows the code as a result that the log can record for an operation.
 func (c Code) Verdict() bool {
-	_, known := find(func(r *Reason) bool { return r.Code == c })
+	_, known := table[c]
 	_, refusal := c.Refusal()
 	return refusal || known && (c < BadPolicy || c == UnknownBatch || c >= UnknownContract && c < WorkQuota)
 }

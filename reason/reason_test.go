@@ -8,15 +8,12 @@ import (
 	"testing"
 )
 
-// TestTable checks that no code or slug is used twice, and that every code lies in its range.
+// TestTable checks that no code or slug is used twice, and that every code lies in a range.
 func TestTable(t *testing.T) {
 	codes, slugs := map[Code]bool{}, map[string]bool{}
 	form := regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 	for _, r := range Ranges() {
-		for _, row := range r.Reasons {
-			if row.Code < r.First || row.Code > r.Last {
-				t.Errorf("%d %s is outside its range %d-%d", row.Code, row.Slug, r.First, r.Last)
-			}
+		for _, row := range r.Reasons() {
 			if codes[row.Code] || slugs[row.Slug] {
 				t.Errorf("%d %s: the code or the slug is used twice", row.Code, row.Slug)
 			}
@@ -27,6 +24,11 @@ func TestTable(t *testing.T) {
 			if row.Sentence == "" || strings.ContainsAny(row.Sentence, "|\n") {
 				t.Errorf("%d: sentence %q does not fit in a table cell", row.Code, row.Sentence)
 			}
+		}
+	}
+	for _, row := range All() {
+		if !codes[row.Code] {
+			t.Errorf("%d %s is in no range", row.Code, row.Slug)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestEveryReasonIsTested(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, row := range regexp.MustCompile(`\{(\w+), "([a-z0-9-]+)"`).FindAllStringSubmatch(string(text), -1) {
+		for _, row := range regexp.MustCompile(`(\w+) += code\(\d+, "([a-z0-9-]+)"`).FindAllStringSubmatch(string(text), -1) {
 			if count++; !named["reason."+row[1]] && !named[row[2]] {
 				t.Errorf("no test provokes reason.%s (%s)", row[1], row[2])
 			}

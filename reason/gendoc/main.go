@@ -29,7 +29,7 @@ func main() {
 			fmt.Fprintf(page, "%s\n\n", r.Note)
 		}
 		page.WriteString("| code | slug | sentence |\n|---|---|---|\n")
-		for _, row := range r.Reasons {
+		for _, row := range r.Reasons() {
 			fmt.Fprintf(page, "| %d | %s | %s |\n", row.Code, row.Slug, row.Sentence)
 		}
 	}
