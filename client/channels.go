@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -15,7 +16,7 @@ import (
 // additionalChannels returns the additional channels that the main channel has created. The result is unverified.
 func (c *Client) additionalChannels(ctx context.Context) ([]ledger.FurtherChannel, error) {
 	var out []ledger.FurtherChannel
-	for rec, err := range c.Records(ctx, ledger.RecordFurther, nil, nil) {
+	for rec, err := range c.Records(ctx, record.KindFurther, nil, nil) {
 		if err != nil {
 			return nil, err
 		}

@@ -8,7 +8,7 @@
 // # Verified and unverified results
 //
 // A result is verified if package verify has checked its proof against the trust policy. An unverified result is only
-// reported by a node. Client implements [ledger.Reader] and [ledger.Submitter], and the methods of those interfaces
+// reported by a node. Client implements [record.Reader] and [ledger.Submitter], and the methods of those interfaces
 // return unverified results. A [ledger.ErrNotFound] is unverified too, unless a method says otherwise.
 //
 // # Failover and errors
@@ -36,6 +36,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -80,7 +81,7 @@ type Client struct {
 const maxListing = 256 << 20
 
 var (
-	_ ledger.Reader    = (*Client)(nil)
+	_ record.Reader    = (*Client)(nil)
 	_ ledger.Submitter = (*Client)(nil)
 )
 
@@ -181,11 +182,11 @@ const listingTurn = time.Second
 // Records yields the state records of one kind whose keys start with prefix, in key order. If after is not nil, it
 // starts after that key. The records are unverified. It yields an error if the listing goes on beyond 256 MiB or
 // Config.Wait.
-func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		after, size, waited, turnEnds := after, 0, time.Duration(0), listingTurn
 		for {
-			var records []ledger.Record
+			var records []record.Record
 			var more bool
 			asked := time.Now()
 			raw, err := c.ask(ctx, request{method: http.MethodGet, path: c.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
@@ -198,7 +199,7 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 				err = untrusted("the list of records did not end after %d bytes and %v", size, waited.Round(time.Second))
 			}
 			if err != nil {
-				yield(ledger.Record{}, translate(err))
+				yield(record.Record{}, translate(err))
 				return
 			}
 			for _, r := range records {
@@ -219,7 +220,7 @@ func (c *Client) Records(ctx context.Context, kind ledger.RecordKind, prefix, af
 }
 
 // parseRecords decodes one page of a listing, and checks that it matches the request.
-func parseRecords(raw, prefix, after []byte) (records []ledger.Record, more bool, err error) {
+func parseRecords(raw, prefix, after []byte) (records []record.Record, more bool, err error) {
 	var page wire.Records
 	if err := json.Unmarshal(raw, &page); err != nil || page.Records == nil {
 		return nil, false, untrusted("malformed list of records: %v", err)
@@ -230,7 +231,7 @@ func parseRecords(raw, prefix, after []byte) (records []ledger.Record, more bool
 		if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
 			return nil, false, untrusted("the records do not match the request or are out of order")
 		}
-		records, after = append(records, ledger.Record{Key: k, Value: v}), k
+		records, after = append(records, record.Record{Key: k, Value: v}), k
 	}
 	return records, page.More, nil
 }

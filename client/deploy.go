@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -45,7 +46,7 @@ func (c *Client) Deployment(ctx context.Context, name string, source []byte, par
 	if err := d.Check(); err != nil {
 		return nil, nil, reason.New(reason.BadContract, "%v", err)
 	}
-	current, err := ledger.ReadContract(ledger.RecordsOf(ctx, c), name)
+	current, err := record.ReadContract(record.GetterOf(ctx, c), name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -125,7 +126,7 @@ func (c *Client) ContractSource(ctx context.Context, parts []string) ([]byte, er
 		}
 	}
 	return withFailover(c, func() ([]byte, error) {
-		source, err := ledger.ReadSource(ledger.RecordsOf(ctx, c), hashes)
+		source, err := record.ReadSource(record.GetterOf(ctx, c), hashes)
 		if err == nil && source == nil {
 			err = reason.New(reason.UnknownSource, "")
 		}
@@ -163,12 +164,12 @@ func (c *Client) Appoint(ctx context.Context, appointments []ledger.Appoint, key
 // KeyOwner returns the id and the short name of the organisation that a registered key belongs to. The result is
 // unverified.
 func (c *Client) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID, string, error) {
-	var registered ledger.RegisteredKey
-	var owner ledger.OrgRecord
-	get := ledger.RecordsOf(ctx, c)
-	found, err := get.Into(ledger.RecordRegistry, key[:], &registered)
+	var registered record.RegisteredKey
+	var owner record.Org
+	get := record.GetterOf(ctx, c)
+	found, err := get.Into(record.KindRegistry, key[:], &registered)
 	if found {
-		found, err = get.Into(ledger.RecordOrg, registered.Owner[:], &owner)
+		found, err = get.Into(record.KindOrg, registered.Owner[:], &owner)
 	}
 	if err == nil && !found {
 		err = reason.New(reason.NotAuthenticated, "key %x is not registered", key)

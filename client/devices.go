@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -117,7 +118,7 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 }
 
 // HeldDevice returns the device that an organisation holds and whose unproven identity key has the given key id; see
-// [ledger.HeldID]. A nil result means that the nodes report no such device, which is not verified.
+// [record.HeldID]. A nil result means that the nodes report no such device, which is not verified.
 func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	sources := c.Sources()
 	d, err := c.heldDevice(ctx, key, holder)
@@ -131,7 +132,7 @@ func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 }
 
 func (c *Client) heldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
-	id, found, err := ledger.HeldID(ledger.RecordsOf(ctx, c), key, holder)
+	id, found, err := record.HeldID(record.GetterOf(ctx, c), key, holder)
 	if err != nil || !found {
 		return nil, err
 	}

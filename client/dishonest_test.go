@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
-	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // TestDishonestListing checks that a listing reaches the second node, whatever the first one does.
@@ -40,8 +40,8 @@ func TestDishonestListing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var last ledger.Record
-		for last, err = range c.Records(t.Context(), ledger.RecordMemberSet, nil, nil) {
+		var last record.Record
+		for last, err = range c.Records(t.Context(), record.KindMemberSet, nil, nil) {
 		}
 		if err != nil || string(last.Key) != "\xff" {
 			t.Errorf("%s: the listing ends with %x, %v", name, last.Key, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -95,7 +96,7 @@ func (p *explanation) prove() error {
 	if out.Certificate != hex.EncodeToString(sum[:]) || out.Key != key {
 		return untrusted("the explanation is for a different certificate")
 	}
-	var info *ledger.CertificateInfo
+	var info *record.CertificateInfo
 	switch {
 	case out.Publication != nil:
 		var err error
@@ -123,7 +124,7 @@ func (p *explanation) prove() error {
 	return nil
 }
 
-func (p *explanation) published() (*ledger.CertificateInfo, error) {
+func (p *explanation) published() (*record.CertificateInfo, error) {
 	out := p.out
 	if err := p.entry(out.Publication); err != nil {
 		return nil, err
@@ -143,7 +144,7 @@ func (p *explanation) published() (*ledger.CertificateInfo, error) {
 		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, out.Published.Size-1)
 	}
 	out.Verified, out.AsOf, out.Size = s, s.AsOf, s.Size
-	info := &ledger.CertificateInfo{EntryStatus: ledger.EntryStatus{Status: s.Status}}
+	info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: s.Status}}
 	if err := s.CheckBulkRevocations(&out.Published.Effects); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -139,7 +140,7 @@ func FuzzHistory(f *testing.F) {
 
 // keyDevice returns the device that a key belongs to.
 func keyDevice(f *testing.F, n *node.Node, key ledger.Hash) ledger.Hash {
-	k, err := ledger.ReadKey(ledger.RecordsOf(f.Context(), n), key)
+	k, err := record.ReadKey(record.GetterOf(f.Context(), n), key)
 	if err != nil || k == nil {
 		f.Fatal(k, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/verify"
@@ -201,11 +202,11 @@ func (c *Client) Organisation(ctx context.Context, name string) (*wire.Organisat
 }
 
 func (c *Client) organisation(ctx context.Context, name string) (*wire.Organisation, error) {
-	for rec, err := range c.Records(ctx, ledger.RecordOrg, nil, nil) {
+	for rec, err := range c.Records(ctx, record.KindOrg, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var org ledger.OrgRecord
+		var org record.Org
 		if err := ledger.Decode(rec.Value, &org); err != nil {
 			return nil, untrusted("an organisation: %v", err)
 		}
@@ -273,9 +274,9 @@ func (c *Client) event(ctx context.Context, index uint64) (wire.Event, error) {
 // Members returns the current member set and the channel's record. It verifies that the set descends from the trust
 // policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.CurrentMembers]
 // verifies the latter.
-func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *ledger.ChannelRecord, error) {
+func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *record.Channel, error) {
 	var trust *verify.Trust
-	ch, err := withFailover(c, func() (*ledger.ChannelRecord, error) {
+	ch, err := withFailover(c, func() (*record.Channel, error) {
 		ch, err := c.channelRecord(ctx)
 		if err != nil {
 			return nil, err
@@ -292,12 +293,12 @@ func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *ledger.Channe
 	return trust.Members(), ch, nil
 }
 
-func (c *Client) channelRecord(ctx context.Context) (*ledger.ChannelRecord, error) {
-	for rec, err := range c.Records(ctx, ledger.RecordChannel, nil, nil) {
+func (c *Client) channelRecord(ctx context.Context) (*record.Channel, error) {
+	for rec, err := range c.Records(ctx, record.KindChannel, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var ch ledger.ChannelRecord
+		var ch record.Channel
 		if err := ledger.Decode(rec.Value, &ch); err != nil {
 			return nil, untrusted("the channel: %v", err)
 		}

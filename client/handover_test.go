@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -30,7 +31,7 @@ func serveMemberSets(t *testing.T, way *ledger.ProvenChain) *httptest.Server {
 func memberSetHandler(way *ledger.ProvenChain) http.HandlerFunc {
 	var reported wire.Records
 	for i, l := range way.Links {
-		rec := ledger.MemberSetRecord{Document: l.Document, Signatures: l.Signatures, LogIndex: uint64(1 + i), From: uint64(i)}
+		rec := record.StoredMemberSet{Document: l.Document, Signatures: l.Signatures, LogIndex: uint64(1 + i), From: uint64(i)}
 		reported.Records = append(reported.Records, wire.Record{Key: fmt.Sprintf("%016x", 1+i), Value: hex.EncodeToString(ledger.Encode(rec))})
 	}
 	return func(w http.ResponseWriter, r *http.Request) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -289,7 +290,7 @@ func (l *VerifiedHistory) Fresh(now time.Time, maxAge time.Duration) error {
 
 // deviceOf returns the hash of the device that has or had a key, unverified.
 func (c *Client) deviceOf(ctx context.Context, key ledger.Hash) (ledger.Hash, error) {
-	k, err := keyRecord(ledger.ReadKey(ledger.RecordsOf(ctx, c), key))
+	k, err := keyRecord(record.ReadKey(record.GetterOf(ctx, c), key))
 	if err != nil {
 		return ledger.Hash{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -70,9 +71,9 @@ func (c *Client) accuse(ctx context.Context, evidence []byte) (*Misbehaviour, er
 
 // reportOfFact returns the verified report that records a fact.
 func (c *Client) reportOfFact(ctx context.Context, checker *evidenceChecker, fact *ledger.Fact) (*Misbehaviour, error) {
-	var rec ledger.MisbehaviourRecord
+	var rec record.Misbehaviour
 	id := fact.ID()
-	if err := c.record(ctx, ledger.RecordMisbehaviour, id[:], &rec); err != nil {
+	if err := c.record(ctx, record.KindMisbehaviour, id[:], &rec); err != nil {
 		return nil, err
 	}
 	f, err := c.provedReport(ctx, checker, rec.LogIndex)
@@ -121,7 +122,7 @@ func (c *Client) provedReport(ctx context.Context, checker *evidenceChecker, ind
 func (c *Client) MisbehaviourReports(ctx context.Context) ([]*Misbehaviour, error) {
 	return withFailover(c, func() (out []*Misbehaviour, err error) {
 		var indexes []uint64
-		if err := walk(ctx, c, ledger.RecordMisbehaviour, func(_ ledger.Hash, f ledger.MisbehaviourRecord) { indexes = append(indexes, f.LogIndex) }); err != nil || len(indexes) == 0 {
+		if err := walk(ctx, c, record.KindMisbehaviour, func(_ ledger.Hash, f record.Misbehaviour) { indexes = append(indexes, f.LogIndex) }); err != nil || len(indexes) == 0 {
 			return nil, err
 		}
 		checker, err := c.accusations(ctx)

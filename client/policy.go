@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -188,7 +189,7 @@ func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.H
 			}
 		}
 		var suspended *ledger.SuspendedMembers
-		for rec, err := range c.Records(ctx, ledger.RecordMemberStatus, nil, nil) {
+		for rec, err := range c.Records(ctx, record.KindMemberStatus, nil, nil) {
 			if err != nil {
 				return nil, err
 			}

@@ -12,12 +12,13 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // endlessNode starts a node that always has another record.
 func endlessNode(t *testing.T) string {
-	n, value := 0, hex.EncodeToString(ledger.Encode(ledger.MisbehaviourRecord{}))
+	n, value := 0, hex.EncodeToString(ledger.Encode(record.Misbehaviour{}))
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		page := wire.Records{More: true}
 		for range 100 {
@@ -50,7 +51,7 @@ func TestEndlessRecords(t *testing.T) {
 	if cl, err = client.New(client.Config{Nodes: []string{endlessNode(t)}}); err != nil {
 		t.Fatal(err)
 	}
-	if raw, err := ledger.RecordsOf(ctx, cl)(ledger.RecordKey, make([]byte, 32)); raw != nil || err != nil {
+	if raw, err := record.GetterOf(ctx, cl)(record.KindKey, make([]byte, 32)); raw != nil || err != nil {
 		t.Errorf("reading one record listed all records with its prefix: %v", err)
 	}
 }

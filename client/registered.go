@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -24,7 +25,7 @@ import (
 // The differences are unverified.
 type Organisation struct {
 	ID ledger.OrgID
-	ledger.OrgRecord
+	record.Org
 	Changed bool
 }
 
@@ -32,21 +33,21 @@ type Organisation struct {
 // differences are unverified.
 type Namespace struct {
 	ID ledger.OrgID
-	ledger.NamespaceRecord
+	record.GrantedNamespace
 	Changed bool
 }
 
 // LineKey is a registered line key.
 type LineKey struct {
 	ID ledger.Hash
-	ledger.RegisteredKey
+	record.RegisteredKey
 }
 
 // Authority is a registered CA certificate. Registered is the record of its key, whose bulk revocations are verified.
 type Authority struct {
 	ID ledger.Hash // SHA-256 of the certificate
-	ledger.CARecord
-	Registered ledger.RegisteredKey
+	record.CA
+	Registered record.RegisteredKey
 }
 
 // Organisations lists the registered organisations, and verifies their registrations and bulk revocations. It cannot
@@ -54,7 +55,7 @@ type Authority struct {
 func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 	return withFailover(c, func() ([]Organisation, error) {
 		var out []Organisation
-		if err := walk(ctx, c, ledger.RecordOrg, func(id ledger.OrgID, r ledger.OrgRecord) { out = append(out, Organisation{ID: id, OrgRecord: r}) }); err != nil {
+		if err := walk(ctx, c, record.KindOrg, func(id ledger.OrgID, r record.Org) { out = append(out, Organisation{ID: id, Org: r}) }); err != nil {
 			return nil, err
 		}
 		p := proofs{}
@@ -84,8 +85,8 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 	return withFailover(c, func() ([]Namespace, error) {
 		var out []Namespace
-		if err := walk(ctx, c, ledger.RecordNamespace, func(id ledger.OrgID, r ledger.NamespaceRecord) {
-			out = append(out, Namespace{ID: id, NamespaceRecord: r})
+		if err := walk(ctx, c, record.KindNamespace, func(id ledger.OrgID, r record.GrantedNamespace) {
+			out = append(out, Namespace{ID: id, GrantedNamespace: r})
 		}); err != nil {
 			return nil, err
 		}
@@ -113,8 +114,8 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 	return withFailover(c, func() ([]LineKey, error) {
 		var out []LineKey
-		if err := walk(ctx, c, ledger.RecordRegistry, func(id ledger.Hash, r ledger.RegisteredKey) {
-			if r.Role == ledger.KeyRoleLine {
+		if err := walk(ctx, c, record.KindRegistry, func(id ledger.Hash, r record.RegisteredKey) {
+			if r.Role == record.KeyRoleLine {
 				out = append(out, LineKey{id, r})
 			}
 		}); err != nil {
@@ -145,13 +146,13 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 	return withFailover(c, func() ([]Authority, error) {
 		var out []Authority
-		if err := walk(ctx, c, ledger.RecordCA, func(id ledger.Hash, r ledger.CARecord) { out = append(out, Authority{ID: id, CARecord: r}) }); err != nil {
+		if err := walk(ctx, c, record.KindCA, func(id ledger.Hash, r record.CA) { out = append(out, Authority{ID: id, CA: r}) }); err != nil {
 			return nil, err
 		}
 		p := proofs{}
 		for i := range out {
 			a := &out[i]
-			if found, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordRegistry, a.Key[:], &a.Registered); err != nil {
+			if found, err := record.GetterOf(ctx, c).Into(record.KindRegistry, a.Key[:], &a.Registered); err != nil {
 				return nil, err
 			} else if !found {
 				return nil, untrusted("the key of CA %x has no record", a.ID)
@@ -178,7 +179,7 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 }
 
 // walk calls f for each record of a kind whose keys are ids. The records are unverified.
-func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, kind ledger.RecordKind, f func(id K, v T)) error {
+func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, kind record.Kind, f func(id K, v T)) error {
 	for rec, err := range c.Records(ctx, kind, nil, nil) {
 		if err != nil {
 			return err
@@ -197,7 +198,7 @@ func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, k
 type proofs map[uint64]*wire.Event
 
 // want adds the log indexes of a registration, of its deciding vote if it has one, and of its bulk revocations.
-func (p proofs) want(index, decision uint64, revocations []ledger.BulkRevocationRecord) {
+func (p proofs) want(index, decision uint64, revocations []record.BulkRevocation) {
 	p[index] = nil
 	if decision != 0 {
 		p[decision] = nil
@@ -302,7 +303,7 @@ func approves(vote, proposal *wire.Event) bool {
 }
 
 // bulkRevocations checks each bulk revocation of a target against its log entry.
-func (p proofs) bulkRevocations(scope ledger.Scope, target []byte, revocations []ledger.BulkRevocationRecord) error {
+func (p proofs) bulkRevocations(scope ledger.Scope, target []byte, revocations []record.BulkRevocation) error {
 	for _, revocation := range revocations {
 		if !slices.ContainsFunc(p[revocation.LogIndex].BulkRevocations, func(x wire.BulkRevocationEffect) bool {
 			return x.Scope == scope.String() && x.Target == hex.EncodeToString(target) && x.From == revocation.From && x.Reason == ledger.ReasonName(revocation.Reason) && x.By == revocation.Authority.String()

@@ -6,17 +6,18 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // OrganisationOf is like [Client.Organisation], but finds the organisation by its id.
 func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*wire.Organisation, error) {
 	return withFailover(c, func() (*wire.Organisation, error) {
-		for rec, err := range c.Records(ctx, ledger.RecordOrg, id[:], nil) {
+		for rec, err := range c.Records(ctx, record.KindOrg, id[:], nil) {
 			if err != nil {
 				return nil, err
 			}
-			var reported ledger.OrgRecord
+			var reported record.Org
 			if err := ledger.Decode(rec.Value, &reported); err != nil {
 				return nil, untrusted("an organisation: %v", err)
 			}
@@ -30,16 +31,16 @@ func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*wire.Org
 // verifies the owner of an admin key or line key against the registration, and the owner of a governance key against
 // the current member set. For other keys, the role and owner are unverified. It returns [ledger.ErrNotFound] if the
 // nodes do not know the key.
-func (c *Client) RegisteredKey(ctx context.Context, id ledger.Hash) (*ledger.RegisteredKey, error) {
-	return withFailover(c, func() (*ledger.RegisteredKey, error) { return c.registeredKey(ctx, id) })
+func (c *Client) RegisteredKey(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
+	return withFailover(c, func() (*record.RegisteredKey, error) { return c.registeredKey(ctx, id) })
 }
 
-func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*ledger.RegisteredKey, error) {
-	for rec, err := range c.Records(ctx, ledger.RecordRegistry, id[:], nil) {
+func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
+	for rec, err := range c.Records(ctx, record.KindRegistry, id[:], nil) {
 		if err != nil {
 			return nil, err
 		}
-		var k ledger.RegisteredKey
+		var k record.RegisteredKey
 		if err := ledger.Decode(rec.Value, &k); err != nil || ledger.Sum(k.SPKI) != id {
 			return nil, untrusted("the reported key does not have the id %x", id)
 		}
@@ -48,17 +49,17 @@ func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*ledger.Reg
 	return nil, ledger.ErrNotFound
 }
 
-func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *ledger.RegisteredKey) error {
+func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *record.RegisteredKey) error {
 	key, owner := hex.EncodeToString(id[:]), k.Owner.String()
 	switch k.Role {
-	case ledger.KeyRoleAdmin, ledger.KeyRoleLine:
+	case record.KeyRoleAdmin, record.KeyRoleLine:
 		registered, err := c.granted(ctx, k.LogIndex, k.Decision)
 		if err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(registered, func(r wire.Registered) bool {
 			switch line, o, change := r.LineKey, r.Organisation, r.OrganisationChange; {
-			case k.Role == ledger.KeyRoleLine:
+			case k.Role == record.KeyRoleLine:
 				return line != nil && line.ID == key && line.Owner == owner
 			case o != nil:
 				return o.ID == owner && slices.Contains(o.Admins, key)
@@ -68,7 +69,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *ledger.Regis
 		}) {
 			return untrusted("entry %d does not register key %s of organisation %s", k.LogIndex, key, owner)
 		}
-	case ledger.KeyRoleGovernance:
+	case record.KeyRoleGovernance:
 		members, _, err := c.Members(ctx)
 		if err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -23,11 +24,11 @@ func (c *Client) AllowCalls(ctx context.Context, key ledger.Hash, right ledger.C
 // CallRights lists what a service key may call now, ordered by contract. The result is unverified.
 func (c *Client) CallRights(ctx context.Context, key ledger.Hash) ([]ledger.CallRight, error) {
 	return withFailover(c, func() (rights []ledger.CallRight, _ error) {
-		for rec, err := range c.Records(ctx, ledger.RecordCallRight, key[:], nil) {
+		for rec, err := range c.Records(ctx, record.KindCallRight, key[:], nil) {
 			if err != nil {
 				return nil, err
 			}
-			var r ledger.CallRightRecord
+			var r record.CallRight
 			if err := ledger.Decode(rec.Value, &r); err != nil || len(rec.Key) < len(key) {
 				return nil, untrusted("a call right of key %x does not decode: %v", key, err)
 			}
@@ -46,18 +47,18 @@ func (c *Client) CallRights(ctx context.Context, key ledger.Hash) ([]ledger.Call
 // Appointments lists the roles in a contract that have not been withdrawn, ordered by key. If key is not nil, it lists
 // only that key's. The result is unverified.
 func (c *Client) Appointments(ctx context.Context, name string, key *ledger.Hash) ([]ledger.Appoint, error) {
-	prefix := ledger.ContractKey(name, nil)
+	prefix := record.ContractKey(name, nil)
 	start := len(prefix)
 	if key != nil {
 		prefix = append(prefix, key[:]...)
 	}
 	return withFailover(c, func() (all []ledger.Appoint, _ error) {
-		for rec, err := range c.Records(ctx, ledger.RecordRoles, prefix, nil) {
+		for rec, err := range c.Records(ctx, record.KindRoles, prefix, nil) {
 			if err != nil {
 				return nil, err
 			}
 			a := ledger.Appoint{Contract: name}
-			var list []ledger.Appointment
+			var list []record.Appointment
 			if err := ledger.Decode(rec.Value, &list); err != nil || len(rec.Key) != start+len(a.Key)+len(a.Organisation) {
 				return nil, untrusted("a record of roles in contract %s does not decode: %v", name, err)
 			}

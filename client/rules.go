@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // RuleText is one version of the admission rule for a scope. Its text is verified against its proposal and the
@@ -13,7 +14,7 @@ import (
 type RuleText struct {
 	Scope ledger.RuleScope
 	From  uint64 // first block height at which it applies
-	ledger.RuleRecord
+	record.Rule
 }
 
 // Rules returns all versions of the admission rules for the given scopes, or for every scope if none is given. The
@@ -23,18 +24,18 @@ func (c *Client) Rules(ctx context.Context, scopes ...ledger.RuleScope) ([]RuleT
 }
 
 func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []RuleText, err error) {
-	for rec, err := range c.Records(ctx, ledger.RecordRule, nil, nil) {
+	for rec, err := range c.Records(ctx, record.KindRule, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
 		r := RuleText{}
-		if r.Scope, r.From, err = ledger.ParseRuleKey(rec.Key); err != nil {
+		if r.Scope, r.From, err = record.ParseRuleKey(rec.Key); err != nil {
 			return nil, untrusted("%v", err)
 		}
 		if len(scopes) > 0 && !slices.Contains(scopes, r.Scope) {
 			continue
 		}
-		if err := ledger.Decode(rec.Value, &r.RuleRecord); err != nil {
+		if err := ledger.Decode(rec.Value, &r.Rule); err != nil {
 			return nil, untrusted("a rule: %v", err)
 		}
 		if err := c.approved(ctx, r); err != nil {
@@ -70,15 +71,15 @@ type EndorserRegistration struct {
 	CA           bool
 	NoPossession bool // set by the caller if a line key submitted what the CA issued
 	Line         *ledger.LineKey
-	Organisation *ledger.OrgRecord
-	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord
+	Organisation *record.Org
+	Namespaces   map[ledger.OrgID]*record.GrantedNamespace
 }
 
 // EndorsingKey returns the registrations that apply to a line key's publications. It returns [ledger.ErrNotFound] if no
 // line key has this id.
 func (c *Client) EndorsingKey(ctx context.Context, key ledger.Hash) (*EndorserRegistration, error) {
-	var k ledger.RegisteredKey
-	if err := c.record(ctx, ledger.RecordRegistry, key[:], &k); err != nil {
+	var k record.RegisteredKey
+	if err := c.record(ctx, record.KindRegistry, key[:], &k); err != nil {
 		return nil, err
 	}
 	if k.Line == nil {
@@ -94,8 +95,8 @@ func (c *Client) EndorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegi
 }
 
 func (c *Client) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
-	var ca ledger.CARecord
-	if err := c.record(ctx, ledger.RecordCA, id[:], &ca); err != nil {
+	var ca record.CA
+	if err := c.record(ctx, record.KindCA, id[:], &ca); err != nil {
 		return nil, err
 	}
 	return c.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
@@ -105,11 +106,11 @@ func (c *Client) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegi
 // all the organisation's namespaces.
 func (c *Client) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*EndorserRegistration, error) {
 	v := &EndorserRegistration{Line: &ledger.LineKey{Owner: owner}}
-	for rec, err := range c.Records(ctx, ledger.RecordNamespace, nil, nil) {
+	for rec, err := range c.Records(ctx, record.KindNamespace, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var ns ledger.NamespaceRecord
+		var ns record.GrantedNamespace
 		if err := ledger.Decode(rec.Value, &ns); err != nil || len(rec.Key) != len(ledger.OrgID{}) {
 			return nil, untrusted("a namespace: %v", err)
 		}
@@ -122,13 +123,13 @@ func (c *Client) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*Endo
 
 // addRegistrations adds the records of the endorser's organisation and namespaces to v.
 func (c *Client) addRegistrations(ctx context.Context, v *EndorserRegistration) (*EndorserRegistration, error) {
-	v.Organisation, v.Namespaces = new(ledger.OrgRecord), map[ledger.OrgID]*ledger.NamespaceRecord{}
-	if err := c.record(ctx, ledger.RecordOrg, v.Line.Owner[:], v.Organisation); err != nil {
+	v.Organisation, v.Namespaces = new(record.Org), map[ledger.OrgID]*record.GrantedNamespace{}
+	if err := c.record(ctx, record.KindOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err
 	}
 	for _, id := range v.Line.Namespaces {
-		ns := new(ledger.NamespaceRecord)
-		if err := c.record(ctx, ledger.RecordNamespace, id[:], ns); err != nil {
+		ns := new(record.GrantedNamespace)
+		if err := c.record(ctx, record.KindNamespace, id[:], ns); err != nil {
 			return nil, err
 		}
 		v.Namespaces[id] = ns
@@ -137,7 +138,7 @@ func (c *Client) addRegistrations(ctx context.Context, v *EndorserRegistration) 
 }
 
 // record decodes one unverified state record into v.
-func (c *Client) record(ctx context.Context, kind ledger.RecordKind, key []byte, v any) error {
+func (c *Client) record(ctx context.Context, kind record.Kind, key []byte, v any) error {
 	for rec, err := range c.Records(ctx, kind, key, nil) {
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -197,11 +198,11 @@ func beforeSetOf(t *verify.Trust) []byte {
 // memberLinks returns the member sets whose record keys are greater than after.
 func (c *Client) memberLinks(ctx context.Context, after []byte) ([]ledger.MemberSetLink, error) {
 	var links []ledger.MemberSetLink
-	for rec, err := range c.Records(ctx, ledger.RecordMemberSet, nil, after) {
+	for rec, err := range c.Records(ctx, record.KindMemberSet, nil, after) {
 		if err != nil {
 			return nil, err
 		}
-		var r ledger.MemberSetRecord
+		var r record.StoredMemberSet
 		if err := ledger.Decode(rec.Value, &r); err != nil || len(links) == ledger.MaxMemberLinks {
 			return nil, untrusted("the member sets do not decode, or are more than %d", ledger.MaxMemberLinks)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -51,13 +52,13 @@ func (c *Client) find(ctx context.Context, der []byte) (*Found, error) {
 	}
 	spki, want := ledger.Sum(cert.SPKI), sha256.Sum256(der)
 	if cert.Issued() {
-		if index, found, err := ledger.FindOperatorCertificate(ledger.RecordsOf(ctx, c), want); err != nil {
+		if index, found, err := record.FindOperatorCertificate(record.GetterOf(ctx, c), want); err != nil {
 			return nil, err
 		} else if found {
 			return c.Published(ctx, index, der)
 		}
 	}
-	k, err := keyRecord(ledger.ReadKeyOf(ledger.RecordsOf(ctx, c), ledger.CertificateName{Key: spki, Certificate: want}))
+	k, err := keyRecord(record.ReadKeyOf(record.GetterOf(ctx, c), ledger.CertificateName{Key: spki, Certificate: want}))
 	if err != nil {
 		return nil, err
 	}
@@ -85,9 +86,9 @@ func (c *Client) TargetOf(ctx context.Context, der []byte) (ledger.Hash, error) 
 }
 
 // keyRecord translates the result of reading a key record from a node into the client's errors.
-func keyRecord(k *ledger.KeyRecord, err error) (*ledger.KeyRecord, error) {
+func keyRecord(k *record.Key, err error) (*record.Key, error) {
 	switch {
-	case errors.Is(err, ledger.ErrBadRecord):
+	case errors.Is(err, record.ErrBadRecord):
 		return nil, untrusted("%v", err)
 	case err != nil:
 		return nil, err

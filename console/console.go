@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -37,7 +38,7 @@ type Health struct {
 // Config configures the console of a channel. All fields are required.
 type Config struct {
 	Channel, Member string
-	Ledger          ledger.Reader
+	Ledger          record.Reader
 	Contracts       api.Contracts
 	Index           *index.Index // the caller runs it
 	Health          func(context.Context) (Health, error)
@@ -140,7 +141,7 @@ func (c *console) run(w http.ResponseWriter, req *http.Request, build func(*requ
 	defer leave()
 	ctx, cancel := context.WithTimeout(req.Context(), maxRequestTime)
 	defer cancel()
-	r.ctx, r.get = ctx, ledger.RecordsOf(ctx, c.Ledger)
+	r.ctx, r.get = ctx, record.GetterOf(ctx, c.Ledger)
 	if err = r.readChannel(); err == nil {
 		err = build(r)
 	}
@@ -233,7 +234,7 @@ func (r *request) showRefusal(e *reason.Error) int {
 func (r *request) policy() error {
 	var suspended *ledger.SuspendedMembers
 	for _, m := range r.members.Members {
-		if memberStatus := new(ledger.MemberStatus); r.record(ledger.RecordMemberStatus, uint64Key(m.Number), memberStatus) {
+		if memberStatus := new(ledger.MemberStatus); r.record(record.KindMemberStatus, uint64Key(m.Number), memberStatus) {
 			suspended = suspended.Add(m.Number, memberStatus)
 		}
 	}

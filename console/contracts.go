@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -22,7 +23,7 @@ func (r *request) contractPath(name string) string {
 	return r.Base + "/contracts/" + url.PathEscape(name)
 }
 
-func (r *request) contractBadge(c *ledger.ContractRecord) cell {
+func (r *request) contractBadge(c *record.Contract) cell {
 	if c.Paused {
 		return r.badge("paused")
 	}
@@ -32,7 +33,7 @@ func (r *request) contractBadge(c *ledger.ContractRecord) cell {
 func (r *request) contracts() error {
 	r.Title, r.Lead = r.T("Contracts"), r.T("Contracts are programs that the members have approved, and that every member runs.")
 	s := r.table("", "", "Name", "Status", "Version", "Description")
-	listRecords(r, s, ledger.RecordContract, "after", func(_ []byte, c *ledger.ContractRecord) []cell {
+	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []cell {
 		var summary string
 		if d, err := r.c.Contracts.Declaration(r.ctx, c.Name); err == nil { // The contract's own page shows an error.
 			summary, _, _ = strings.Cut(d.Doc, "\n\n")
@@ -46,8 +47,8 @@ func (r *request) contracts() error {
 func paragraph(doc string) string { return clean(strings.Join(strings.Fields(doc), " ")) }
 
 // readContract returns the contract in the URL's path.
-func (r *request) readContract() (*ledger.ContractRecord, *contract.Declaration, error) {
-	c, err := ledger.ReadContract(r.get, r.http.PathValue("contract"))
+func (r *request) readContract() (*record.Contract, *contract.Declaration, error) {
+	c, err := record.ReadContract(r.get, r.http.PathValue("contract"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -87,7 +88,7 @@ func (r *request) contract() error {
 		commands.row(mono(f.Name), mono(strings.Join(arguments, "\n")), text(paragraph(f.Doc)))
 	}
 	r.callTable(c.Name)
-	source, err := ledger.ReadSource(r.get, c.Parts)
+	source, err := record.ReadSource(r.get, c.Parts)
 	r.add("Source", "numbered").Code = lines(string(source))
 	return err
 }

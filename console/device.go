@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // Limits of a device page. It shows the newest of each.
@@ -27,11 +28,11 @@ const vendorAbsent = "The vendor took no part. Only the operator endorses this d
 type certificate struct {
 	*profile.Certificate
 	entry logEntry
-	state ledger.EntryStatus
+	state record.EntryStatus
 }
 
 // readCertificate reads the certificate at a log index. It returns nil after an error.
-func (r *request) readCertificate(at uint64, state ledger.EntryStatus) *certificate {
+func (r *request) readCertificate(at uint64, state record.EntryStatus) *certificate {
 	c := &certificate{entry: r.readEntry(at), state: state}
 	if a, ok := c.entry.args.(*ledger.Foreign); ok {
 		c.Certificate = a.Identity()
@@ -51,19 +52,19 @@ func (r *request) readCertificate(at uint64, state ledger.EntryStatus) *certific
 
 // readOperatorCertificate returns nil after an error.
 func (r *request) readOperatorCertificate(at uint64) *certificate {
-	record, err := ledger.ReadOperatorCertificate(r.get, at, r.get.BulkRevocations)
-	if err == nil && record == nil {
+	rec, err := record.ReadOperatorCertificate(r.get, at, r.get.BulkRevocations)
+	if err == nil && rec == nil {
 		err = fmt.Errorf("entry %d has no operator certificate", at)
 	}
 	if !r.ok(err) {
 		return nil
 	}
-	return r.readCertificate(at, record.EntryStatus)
+	return r.readCertificate(at, rec.EntryStatus)
 }
 
 // readKey reads a key's record and its certificates, newest first, with bulk revocations applied.
-func (r *request) readKey(id ledger.Hash) (key *ledger.KeyRecord, certificates []*certificate) {
-	key, err := ledger.ReadKey(r.get, id)
+func (r *request) readKey(id ledger.Hash) (key *record.Key, certificates []*certificate) {
+	key, err := record.ReadKey(r.get, id)
 	if err == nil && key == nil {
 		err = fmt.Errorf("key %x is not published", id)
 	}
@@ -78,29 +79,29 @@ func (r *request) readKey(id ledger.Hash) (key *ledger.KeyRecord, certificates [
 
 // A device is what the final state says about a device.
 type device struct {
-	*ledger.KeyRecord                // of its current key
-	current           []*certificate // over that key, newest first
-	earlier           []*certificate // over earlier keys, newest first
-	operator          []*certificate // newest first
-	steps             []uint64       // log indexes of its lifecycle steps, newest first
-	activations       []uint64
+	*record.Key                // of its current key
+	current     []*certificate // over that key, newest first
+	earlier     []*certificate // over earlier keys, newest first
+	operator    []*certificate // newest first
+	steps       []uint64       // log indexes of its lifecycle steps, newest first
+	activations []uint64
 }
 
 func (r *request) readDevice(hash ledger.Hash) (*device, error) {
-	var record ledger.DeviceRecord
-	if !r.record(ledger.RecordDevice, hash[:], &record) {
+	var rec record.Device
+	if !r.record(record.KindDevice, hash[:], &rec) {
 		return nil, ledger.ErrNotFound
 	}
-	newest, err := ledger.ReadPublication(r.get, record.LogIndex)
+	newest, err := record.ReadPublication(r.get, rec.LogIndex)
 	if err != nil {
 		return nil, err
 	}
 	d, keys := &device{}, 1
-	if d.KeyRecord, d.current = r.readKey(newest.Key); r.err != nil {
+	if d.Key, d.current = r.readKey(newest.Key); r.err != nil {
 		return nil, r.err
 	}
-	for key, step := range records[ledger.LifecycleRecord](r, ledger.RecordLifecycle, hash[:], nil) {
-		_, at, err := ledger.ParseLifecycleKey(key)
+	for key, step := range records[record.Lifecycle](r, record.KindLifecycle, hash[:], nil) {
+		_, at, err := record.ParseLifecycleKey(key)
 		if !r.ok(err) || len(d.steps) > maxTimeline {
 			break
 		}
@@ -299,8 +300,8 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 	}
 	for _, subject := range subjects {
 		n := 0
-		for key := range records[ledger.Change](r, ledger.RecordChange, uint64Key(subject), nil) {
-			_, at, err := ledger.ParseChangeKey(key)
+		for key := range records[record.Change](r, record.KindChange, uint64Key(subject), nil) {
+			_, at, err := record.ParseChangeKey(key)
 			if n++; !r.ok(err) || n > maxTimeline+1 {
 				break
 			}

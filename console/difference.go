@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -30,11 +31,11 @@ type change struct {
 // position returns the log index at which a proposal's operations apply. A proposal that may still take effect comes
 // after the whole log, and one that never will stays where it was proposed.
 func (r *request) position(p proposal) uint64 {
-	var block ledger.BlockRecord
+	var block record.Block
 	switch {
 	case p.State.Live():
 		return math.MaxInt64
-	case p.Height != 0 && r.record(ledger.RecordHeight, uint64Key(p.Height), &block):
+	case p.Height != 0 && r.record(record.KindHeight, uint64Key(p.Height), &block):
 		return block.Epoch
 	}
 	return p.entry
@@ -75,8 +76,8 @@ func (r *request) differences(p proposal) {
 func (r *request) baseline(op wire.Registered, position uint64, enacted []change) map[string]string {
 	fields := map[string]string{}
 	if op.MemberSet != nil {
-		var previous ledger.MemberSetRecord
-		if !r.record(ledger.RecordMemberSet, uint64Key(op.MemberSet.Number-1), &previous) {
+		var previous record.StoredMemberSet
+		if !r.record(record.KindMemberSet, uint64Key(op.MemberSet.Number-1), &previous) {
 			previous.Document = r.channel.MemberSet // The first set has no record until it is replaced.
 		}
 		if set, err := ledger.ParseMemberSet(previous.Document); r.ok(err) {
@@ -215,7 +216,7 @@ func (r *request) source(parts string) []byte {
 		r.ok(err)
 		hashes = append(hashes, hash)
 	}
-	source, err := ledger.ReadSource(r.get, hashes)
+	source, err := record.ReadSource(r.get, hashes)
 	r.ok(err)
 	return source
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -130,11 +131,11 @@ func nameIn(c *profile.Certificate) string {
 
 // deviceLink links to a device by its serial.
 func (r *request) deviceLink(hash ledger.Hash) cell {
-	var record ledger.DeviceRecord
-	if !r.record(ledger.RecordDevice, hash[:], &record) {
+	var rec record.Device
+	if !r.record(record.KindDevice, hash[:], &rec) {
 		return cell{}
 	}
-	c := r.readCertificate(record.LogIndex, ledger.EntryStatus{})
+	c := r.readCertificate(rec.LogIndex, record.EntryStatus{})
 	if c == nil {
 		return cell{}
 	}
@@ -157,7 +158,7 @@ func (r *request) moment(e logEntry, nameDevice bool) moment {
 	}
 	device := e.effects.Device
 	if change, ok := e.args.(*ledger.StatusChange); ok && device == nil {
-		if key, err := ledger.ReadKey(r.get, change.Target); r.ok(err) && key != nil {
+		if key, err := record.ReadKey(r.get, change.Target); r.ok(err) && key != nil {
 			device = &key.Device
 		}
 	}

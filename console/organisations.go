@@ -10,16 +10,17 @@ import (
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 type organisation struct {
-	*ledger.OrgRecord
+	*record.Org
 	id ledger.OrgID
 }
 
 // allOrganisations returns the organisations by name. There are few, because the members vote on each.
 func (r *request) allOrganisations() (all []organisation) {
-	for id, org := range records[ledger.OrgRecord](r, ledger.RecordOrg, nil, nil) {
+	for id, org := range records[record.Org](r, record.KindOrg, nil, nil) {
 		all, r.names[ledger.OrgID(id)] = append(all, organisation{org, ledger.OrgID(id)}), org.Name
 	}
 	slices.SortFunc(all, func(a, b organisation) int { return cmp.Compare(a.Name, b.Name) })
@@ -79,14 +80,14 @@ func (r *request) organisation() error {
 
 // listRecords fills a table with one page of the records of a kind, in order of key. row returns nil to skip a record.
 // cursor is the name of the URL's parameter that holds the last key of the previous page.
-func listRecords[T any](r *request, s *section, kind ledger.RecordKind, cursor string, row func(key []byte, record *T) []cell) {
+func listRecords[T any](r *request, s *section, kind record.Kind, cursor string, row func(key []byte, rec *T) []cell) {
 	after, _ := hex.DecodeString(r.http.Form.Get(cursor))
 	if len(after) == 0 {
 		after = nil
 	}
 	var last string
-	for key, record := range records[T](r, kind, nil, after) {
-		cells := row(key, record)
+	for key, rec := range records[T](r, kind, nil, after) {
+		cells := row(key, rec)
 		if cells == nil {
 			continue
 		}
@@ -108,7 +109,7 @@ func (r *request) namespaces() error {
 // namespaceTable lists the namespaces of an owner, or all if the owner is zero.
 func (r *request) namespaceTable(title string, owner ledger.OrgID) {
 	s := r.table(title, "", "Namespace", "Type", "Owner", "Status", "Delegated by", "Log index")
-	listRecords(r, s, ledger.RecordNamespace, "namespace", func(_ []byte, n *ledger.NamespaceRecord) []cell {
+	listRecords(r, s, record.KindNamespace, "namespace", func(_ []byte, n *record.GrantedNamespace) []cell {
 		if !owner.IsZero() && n.Owner != owner {
 			return nil
 		}
@@ -128,7 +129,7 @@ func (r *request) namespaceTable(title string, owner ledger.OrgID) {
 
 func (r *request) keyTable(owner ledger.OrgID) {
 	s := r.table("Line and service keys", "", "Key", "Status", "Rights", "Certificates", "Log index")
-	listRecords(r, s, ledger.RecordRegistry, "key", func(id []byte, k *ledger.RegisteredKey) []cell {
+	listRecords(r, s, record.KindRegistry, "key", func(id []byte, k *record.RegisteredKey) []cell {
 		if k.Owner != owner || k.Line == nil {
 			return nil
 		}
@@ -141,8 +142,8 @@ func (r *request) keyTable(owner ledger.OrgID) {
 		case k.Line.NotBefore > now:
 			status = "waiting"
 		}
-		var usage ledger.Usage
-		r.record(ledger.RecordUsage, id, &usage)
+		var usage record.Usage
+		r.record(record.KindUsage, id, &usage)
 		return []cell{shortID(hex.EncodeToString(id)), r.badge(status), text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")),
 			number(usage.Total), r.entryLink(k.LogIndex)}
 	})
@@ -157,7 +158,7 @@ func (r *request) authorities() error {
 // authorityTable lists the CAs of an owner, or all if the owner is zero.
 func (r *request) authorityTable(title string, owner ledger.OrgID) {
 	s := r.table(title, "", "Subject", "Owner", "Status", "Namespaces", "Certificates", "Expires", "Log index")
-	listRecords(r, s, ledger.RecordCA, "ca", func(_ []byte, ca *ledger.CARecord) []cell {
+	listRecords(r, s, record.KindCA, "ca", func(_ []byte, ca *record.CA) []cell {
 		if !owner.IsZero() && ca.Owner != owner {
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -68,7 +69,7 @@ func (r *request) memberTable(health Health) {
 				status = "late"
 			}
 		}
-		if memberStatus := new(ledger.MemberStatus); r.record(ledger.RecordMemberStatus, uint64Key(m.Number), memberStatus) && memberStatus.Suspended {
+		if memberStatus := new(ledger.MemberStatus); r.record(record.KindMemberStatus, uint64Key(m.Number), memberStatus) && memberStatus.Suspended {
 			status = "suspended"
 		}
 		s.row(text(m.Name).to(r.orgLink(m.Org).Link).noting(r.list(roles)), r.badge(status), age)

@@ -6,16 +6,17 @@ import (
 	"strconv"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 type proposal struct {
-	*ledger.ProposalRecord
+	*record.Proposal
 	entry uint64
 }
 
 // allProposals returns the proposals, oldest first. There are few, because only members can propose.
 func (r *request) allProposals() (all []proposal) {
-	for key, p := range records[ledger.ProposalRecord](r, ledger.RecordProposal, nil, nil) {
+	for key, p := range records[record.Proposal](r, record.KindProposal, nil, nil) {
 		all = append(all, proposal{p, binary.BigEndian.Uint64(key)})
 	}
 	return all
@@ -47,8 +48,8 @@ func (r *request) memberName(number uint64) cell {
 	if m := r.members.ByNumber(number); m != nil {
 		return text(m.Name)
 	}
-	for _, record := range records[ledger.MemberSetRecord](r, ledger.RecordMemberSet, nil, nil) {
-		if set, err := ledger.ParseMemberSet(record.Document); r.ok(err) && set.ByNumber(number) != nil {
+	for _, rec := range records[record.StoredMemberSet](r, record.KindMemberSet, nil, nil) {
+		if set, err := ledger.ParseMemberSet(rec.Document); r.ok(err) && set.ByNumber(number) != nil {
 			return text(set.ByNumber(number).Name)
 		}
 	}
@@ -82,8 +83,8 @@ func (r *request) proposer(p proposal) cell {
 
 func (r *request) proposal() error {
 	at, err := r.pathIndex()
-	p := proposal{new(ledger.ProposalRecord), at}
-	if err != nil || !r.record(ledger.RecordProposal, uint64Key(at), p.ProposalRecord) {
+	p := proposal{new(record.Proposal), at}
+	if err != nil || !r.record(record.KindProposal, uint64Key(at), p.Proposal) {
 		return ledger.ErrNotFound
 	}
 	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), clean(p.Title), r.proposalBadge(p)

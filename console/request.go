@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -29,11 +30,11 @@ type request struct {
 	http *http.Request
 	ctx  context.Context
 	now  time.Time
-	get  ledger.GetRecord
+	get  record.Getter
 	err  error
 
 	head    ledger.Head
-	channel ledger.ChannelRecord
+	channel record.Channel
 	members *ledger.MemberSet
 	names   map[ledger.OrgID]string
 }
@@ -69,7 +70,7 @@ func (r *request) readChannel() (err error) {
 	if r.head, err = r.c.Ledger.Head(r.ctx); err != nil {
 		return err
 	}
-	if _, err = r.get.Into(ledger.RecordChannel, nil, &r.channel); err != nil {
+	if _, err = r.get.Into(record.KindChannel, nil, &r.channel); err != nil {
 		return err
 	}
 	r.Consortium = clean(r.channel.Consortium)
@@ -122,17 +123,17 @@ func (r *request) pathIndex() (uint64, error) {
 }
 
 // record reads a record of the final state, and reports whether it exists.
-func (r *request) record(kind ledger.RecordKind, key []byte, into any) bool {
+func (r *request) record(kind record.Kind, key []byte, into any) bool {
 	found, err := r.get.Into(kind, key, into)
 	return r.ok(err) && found
 }
 
 // records yields the keys and decoded values of the records that Reader.Records selects.
-func records[T any](r *request, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[[]byte, *T] {
+func records[T any](r *request, kind record.Kind, prefix, after []byte) iter.Seq2[[]byte, *T] {
 	return func(yield func([]byte, *T) bool) {
-		for record, err := range r.c.Ledger.Records(r.ctx, kind, prefix, after) {
+		for rec, err := range r.c.Ledger.Records(r.ctx, kind, prefix, after) {
 			value := new(T)
-			if !r.ok(err) || !r.ok(r.ctx.Err()) || !r.ok(ledger.Decode(record.Value, value)) || !yield(record.Key, value) {
+			if !r.ok(err) || !r.ok(r.ctx.Err()) || !r.ok(ledger.Decode(rec.Value, value)) || !yield(rec.Key, value) {
 				return
 			}
 		}
@@ -168,16 +169,16 @@ func (r *request) readEntry(index uint64) (e logEntry) {
 func (r *request) orgName(id ledger.OrgID) string {
 	name, ok := r.names[id]
 	if !ok {
-		var org ledger.OrgRecord
-		r.record(ledger.RecordOrg, id[:], &org)
+		var org record.Org
+		r.record(record.KindOrg, id[:], &org)
 		name, r.names[id] = org.Name, org.Name
 	}
 	return name
 }
 
 // orgNamed returns the organisation with a short name, or nil.
-func (r *request) orgNamed(name string) (ledger.OrgID, *ledger.OrgRecord) {
-	for id, org := range records[ledger.OrgRecord](r, ledger.RecordOrg, nil, nil) {
+func (r *request) orgNamed(name string) (ledger.OrgID, *record.Org) {
+	for id, org := range records[record.Org](r, record.KindOrg, nil, nil) {
 		if org.Name == name {
 			return ledger.OrgID(id), org
 		}
@@ -202,11 +203,11 @@ func parseID(s string) (ledger.OrgID, bool) {
 // nameOf returns the name of the organisation or namespace with a hexadecimal id. It returns any other text as it is.
 func (r *request) nameOf(s string) string {
 	id, ok := parseID(s)
-	var namespace ledger.NamespaceRecord
+	var namespace record.GrantedNamespace
 	switch {
 	case ok && r.orgName(id) != "":
 		return r.orgName(id)
-	case ok && r.record(ledger.RecordNamespace, id[:], &namespace):
+	case ok && r.record(record.KindNamespace, id[:], &namespace):
 		return ledger.NamespaceTypeName(namespace.Type) + ":" + namespace.Value
 	}
 	return s

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -116,7 +117,7 @@ func (r *request) search() error {
 // findCertificate returns the path of a published certificate's entry, or "".
 func (r *request) findCertificate(der []byte) string {
 	hash := ledger.Sum(der)
-	if index, found, err := ledger.FindOperatorCertificate(r.get, hash); r.ok(err) && found {
+	if index, found, err := record.FindOperatorCertificate(r.get, hash); r.ok(err) && found {
 		return r.entryLink(index).Link
 	}
 	cert, err := profile.Read(der)
@@ -124,7 +125,7 @@ func (r *request) findCertificate(der []byte) string {
 		r.ok(reason.New(reason.BadSearch, "it is not a certificate that the ledger can read"))
 		return ""
 	}
-	if key, err := ledger.ReadKeyOf(r.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
+	if key, err := record.ReadKeyOf(r.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
 		if c := key.Certificate(hash); c != nil {
 			return r.certificatePath(key.Device, c.LogIndex)
 		}
@@ -150,7 +151,7 @@ func (r *request) findDID(d did.DID) string {
 func (r *request) findDevice(vendor, serial string) string {
 	if id, org := r.orgNamed(vendor); org != nil {
 		for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance, ledger.DeviceForeign} {
-			if hash := ledger.Device(id, kind, serial); r.record(ledger.RecordDevice, hash[:], new(ledger.DeviceRecord)) {
+			if hash := ledger.Device(id, kind, serial); r.record(record.KindDevice, hash[:], new(record.Device)) {
 				return r.devicePath(hash)
 			}
 		}
@@ -173,17 +174,17 @@ func (r *request) findExact(s search) (matches []fact) {
 	} else if id, org := r.orgNamed(s.text); org != nil {
 		match("Organisation", r.orgLink(id).Link)
 	}
-	if len(s.id) == len(ledger.BatchID{}) && r.record(ledger.RecordBatch, s.id, new(ledger.BatchRecord)) {
+	if len(s.id) == len(ledger.BatchID{}) && r.record(record.KindBatch, s.id, new(record.Batch)) {
 		match("Batch", r.devicesPath("batch", hex.EncodeToString(s.id)))
 	}
 	if len(s.id) == len(ledger.Hash{}) {
-		if r.record(ledger.RecordDevice, s.id, new(ledger.DeviceRecord)) {
+		if r.record(record.KindDevice, s.id, new(record.Device)) {
 			match("Device", r.devicePath(ledger.Hash(s.id)))
 		}
-		unproven, err := ledger.UnprovenIDs(r.get, ledger.Hash(s.id))
+		unproven, err := record.UnprovenIDs(r.get, ledger.Hash(s.id))
 		r.ok(err)
 		for _, id := range append([]ledger.Hash{ledger.Hash(s.id)}, unproven...) {
-			if key, err := ledger.ReadKey(r.get, id); r.ok(err) && key != nil {
+			if key, err := record.ReadKey(r.get, id); r.ok(err) && key != nil {
 				match("Device", r.devicePath(key.Device))
 			}
 		}

@@ -5,12 +5,13 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 func TestZones(t *testing.T) {
 	us, them := ledger.OrgID{1}, ledger.OrgID{2}
 	namespace := func(id byte, owner ledger.OrgID, domain string, ended uint64) client.Namespace {
-		return client.Namespace{ID: ledger.OrgID{id}, NamespaceRecord: ledger.NamespaceRecord{Ended: ended,
+		return client.Namespace{ID: ledger.OrgID{id}, GrantedNamespace: record.GrantedNamespace{Ended: ended,
 			Namespace: ledger.Namespace{Owner: owner, Type: ledger.NamespaceDNS, Value: domain}}}
 	}
 	zones := zonesOf([]client.Namespace{

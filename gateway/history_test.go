@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
 )
@@ -76,8 +77,8 @@ func (h *history) issue(name, serial string, device *ledger.Hash) []byte {
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: now,
 			NotAfter: now.AddDate(2, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 		der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, keys.Key(name).Public(), keys.Key(name)))
-		namespaces := ledgertest.Registered(h.Client.Records(h.t.Context(), ledger.RecordNamespace, nil, nil),
-			func(n *ledger.NamespaceRecord) string { return n.Value })
+		namespaces := ledgertest.Registered(h.Client.Records(h.t.Context(), record.KindNamespace, nil, nil),
+			func(n *record.GrantedNamespace) string { return n.Value })
 		_, args, _ := ledger.ParseBody(keys.Register(&ledgertest.Authority{DER: der}, name, h.id("op-one"), namespaces["op-one.example"]))
 		h.Operate(h.t, ledger.OpCA, args, h.operator...)
 		h.cas[name] = testkit.Must(x509.ParseCertificate(der))

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet"
@@ -138,7 +139,7 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 			return bytes.ReplaceAll(answer, fmt.Appendf(nil, "%x", "op-two"), fmt.Appendf(nil, "%x", "op-one"))
 		}, sold.DER, "", "403 peer-not-allowed"},
 		"no bulk revocation by the quorum": {replace("/records/m", testkit.Must(json.Marshal(wire.Records{Records: []wire.Record{
-			{Key: "", Value: fmt.Sprintf("%x", ledger.Encode(ledger.ChannelRecord{MemberSet: []byte{}}))}}}))), cutOp, "503 stale", "403 peer-revoked"},
+			{Key: "", Value: fmt.Sprintf("%x", ledger.Encode(record.Channel{MemberSet: []byte{}}))}}}))), cutOp, "503 stale", "403 peer-revoked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, rule := newLiar(t, h.Nodes[0]), gateway.Rule{Holders: []string{"op-one"}}

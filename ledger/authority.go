@@ -50,20 +50,3 @@ func (a *CA) check() error {
 	}
 	return a.Identifier.Check()
 }
-
-// A CARecord describes a registered CA. Its key is the SHA-256 of the CA certificate, which is itself stored only in
-// the log entry.
-type CARecord struct {
-	Owner      OrgID   `cbor:"1,keyasint"`
-	Key        Hash    `cbor:"2,keyasint"` // SHA-256 of its SPKI
-	Name       []byte  `cbor:"3,keyasint"` // DER of the CA's subject name
-	KeyBits    []byte  `cbor:"4,keyasint"` // content of the key's BIT STRING, which an OCSP CertID hashes
-	Namespaces []OrgID `cbor:"5,keyasint,omitempty"`
-	NotAfter   int64   `cbor:"6,keyasint"` // seconds since 1970
-	LogIndex   uint64  `cbor:"7,keyasint"` // log index of the latest registration
-	SPKI       []byte  `cbor:"8,keyasint,omitempty"`
-	KeyID      []byte  `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
-	NotBefore  int64   `cbor:"10,keyasint,omitempty"` // seconds since 1970
-
-	Identifier Identifier `cbor:"15,keyasint,omitzero"`
-}

@@ -3,13 +3,12 @@ package ledger
 import (
 	"encoding/hex"
 	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 )
 
 // OpBatch is the manifest of one slice of a batch. It must be the first operation of its transaction.
 const OpBatch Op = 12
-
-// RecordBatch maps a BatchID to a BatchRecord.
-const RecordBatch RecordKind = 'T'
 
 // BatchID names a batch. Its length differs from that of key ids and organisation ids, so that the target of a bulk
 // revocation is never ambiguous.
@@ -77,20 +76,10 @@ func (m *Manifest) Sign(line Signer, bodies []Hash) (err error) {
 // ManifestOf returns the manifest that a transaction begins with, or nil.
 func ManifestOf(tx *Parsed) *Manifest {
 	raw := tx.Bodies[0]
-	if len(raw) < 2 || raw[0] != majorArray|2 || Op(raw[1]) != OpBatch {
+	if len(raw) < 2 || raw[0] != fastcbor.Array|2 || Op(raw[1]) != OpBatch {
 		return nil
 	}
 	_, args, _ := ParseBody(raw) // a body that does not parse is refused in its turn
 	m, _ := args.(*Manifest)
 	return m
-}
-
-// BatchRecord is a batch of which a slice or an approval is on the log. The Usage record under the batch's id counts
-// its certificates.
-type BatchRecord struct {
-	Owner           OrgID                  `cbor:"1,keyasint"`
-	LineKey         Hash                   `cbor:"2,keyasint"`
-	LogIndex        uint64                 `cbor:"3,keyasint"`           // log index of the first manifest or approval
-	BulkRevocations []BulkRevocationRecord `cbor:"4,keyasint,omitempty"` // bulk revocations, oldest first
-	Rework          *Approval              `cbor:"5,keyasint,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -185,7 +186,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 }
 
 // firstBlock reports whether raw starts like a version 2 block, whose array has four elements instead of three.
-func firstBlock(raw []byte) bool { return len(raw) > 0 && raw[0] == majorArray|4 }
+func firstBlock(raw []byte) bool { return len(raw) > 0 && raw[0] == fastcbor.Array|4 }
 
 // decodeBlock decodes a block of either version.
 func decodeBlock(raw []byte) (w firstBlockWire, err error) {
@@ -219,7 +220,7 @@ func blockHeader(raw []byte) (s SignedHeader, err error) {
 	if len(raw) > MaxBlock {
 		return s, reason.New(reason.TooLarge, "block of %d bytes, at most %d", len(raw), MaxBlock)
 	}
-	if w := (blockWire{}); w.decode(raw) && w.Version == 1 {
+	if w := (blockWire{}); w.DecodeCanonical(raw) && w.Version == 1 {
 		return w.Header, nil // the fast path, about ten times cheaper than the code below
 	}
 	var version uint64

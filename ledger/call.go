@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"encoding/binary"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -244,30 +243,4 @@ func (l *TxEntry) Verdicts(index uint64) []Verdict {
 		}
 	}
 	return verdicts
-}
-
-// A ValueRecord is the current value of a contract's key.
-type ValueRecord struct {
-	_        struct{} `cbor:",toarray"`
-	LogIndex uint64   // the index of the write
-	Value    []byte   // empty if the key is deleted
-}
-
-// ContractKey returns the key of a record that belongs to a contract: its name, a zero byte, and the rest.
-func ContractKey(name string, rest []byte) []byte {
-	return slices.Concat([]byte(name), []byte{0}, rest)
-}
-
-// BusinessPrefix returns the prefix of the RecordBusiness keys that list the calls with a business id.
-func BusinessPrefix(name, business string) []byte {
-	id := Sum([]byte(business))
-	return ContractKey(name, id[:])
-}
-
-// EventsPrefix returns the prefix of the RecordBusiness keys that list the calls that emitted events.
-func EventsPrefix(name string) []byte { return ContractKey(name, make([]byte, len(Hash{}))) }
-
-// CallKey returns the key of a RecordBusiness record: a prefix and the index of the call's entry.
-func CallKey(prefix []byte, index uint64) []byte {
-	return binary.BigEndian.AppendUint64(slices.Clip(prefix), index)
 }

@@ -72,21 +72,6 @@ func (c *CallRightChange) Check() error {
 	return c.Right.Check()
 }
 
-// A CallRightRecord is a service key's current right to call one contract. The zero value allows nothing.
-type CallRightRecord struct {
-	_        struct{} `cbor:",toarray"`
-	Granted  bool
-	Commands []string // if empty, all commands
-}
-
-// Allows reports whether the right covers a command.
-func (r *CallRightRecord) Allows(command string) bool {
-	return r.Granted && (len(r.Commands) == 0 || slices.Contains(r.Commands, command))
-}
-
-// CallRightKey returns the key of a RecordCallRight record: key id || contract name.
-func CallRightKey(key Hash, name string) []byte { return append(key[:], name...) }
-
 // An InitialRole is a role without a scope that an organisation gives its service key by registering it. It has the
 // effect of an [Appoint].
 type InitialRole struct {

@@ -1,77 +1,17 @@
 package ledger
 
+import "github.com/quorate-pki/quorate/ledger/internal/fastcbor"
+
 // This file has hand-written CBOR encoders for the values that every member encodes for every certificate. They are
 // about ten times faster than the general codec. TestFastEncodingMatchesCodec checks that both produce the same
 // bytes. The matching decoders are in cborread.go.
 
-// Major types of CBOR (RFC 8949 section 3.1).
-const (
-	majorUint   byte = 0 << 5
-	majorBytes  byte = 2 << 5
-	majorText   byte = 3 << 5
-	majorArray  byte = 4 << 5
-	majorMap    byte = 5 << 5
-	simpleTrue  byte = 7<<5 | 21 // the complete encoding of true
-	simpleFalse byte = 7<<5 | 20
-)
-
-// appendHead appends a CBOR head in its shortest form (RFC 8949 section 4.2.1).
-func appendHead(b []byte, major byte, n uint64) []byte {
-	switch {
-	case n < 24:
-		return append(b, major|byte(n))
-	case n < 1<<8:
-		return append(b, major|24, byte(n))
-	case n < 1<<16:
-		return append(b, major|25, byte(n>>8), byte(n))
-	case n < 1<<32:
-		return append(b, major|26, byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
-	}
-	return append(b, major|27, byte(n>>56), byte(n>>48), byte(n>>40), byte(n>>32), byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
-}
-
-func appendUint(b []byte, n uint64) []byte { return appendHead(b, majorUint, n) }
-
-func appendBytes(b, p []byte) []byte { return append(appendHead(b, majorBytes, uint64(len(p))), p...) }
-
-// appendLogIndex appends the map {1: index}.
-func appendLogIndex(b []byte, index uint64) []byte {
-	return appendUint(append(b, majorMap|1, 1), index)
-}
-
-// Encode returns the encoded record.
-func (r DeviceRecord) Encode() []byte { return appendLogIndex(nil, r.LogIndex) }
-
-// Encode returns the encoded record.
-func (c CertIDRecord) Encode() []byte {
-	if len(c.Digests) == 0 {
-		return appendLogIndex(nil, c.LogIndex)
-	}
-	b := append(make([]byte, 0, 16+len(c.Digests)), majorMap|2, 1)
-	return appendBytes(append(appendUint(b, c.LogIndex), 2), c.Digests)
-}
-
-// Encode returns the encoded record.
-func (p *PublicationRecord) Encode() []byte {
-	b := make([]byte, 0, 256)
-	b = appendUint(append(b, majorArray|10), p.LogIndex)
-	b = appendBytes(b, p.Key[:])
-	b = appendBytes(b, p.Owner[:])
-	b = appendBytes(b, p.Device[:])
-	b = appendBytes(b, p.TBS[:])
-	b = appendBytes(b, p.DER[:])
-	b = appendBytes(b, p.Endorser[:])
-	b = appendUint(b, uint64(p.Published))
-	b = appendUint(b, uint64(p.NotAfter))
-	return appendBytes(b, p.Batch)
-}
-
 // append appends the submission's encoding.
 func (w *submissionWire) append(b []byte) []byte {
-	b = appendUint(append(b, majorArray|3), w.Version)
-	b = appendHead(appendBytes(b, w.Envelope), majorArray, uint64(len(w.Bodies)))
+	b = fastcbor.AppendUint(append(b, fastcbor.Array|3), w.Version)
+	b = fastcbor.AppendHead(fastcbor.AppendBytes(b, w.Envelope), fastcbor.Array, uint64(len(w.Bodies)))
 	for _, body := range w.Bodies {
-		b = appendBytes(b, body)
+		b = fastcbor.AppendBytes(b, body)
 	}
 	return b
 }
@@ -87,9 +27,9 @@ func (w *submissionWire) size() int {
 
 // append appends the block's encoding.
 func (w *blockWire) append(b []byte) []byte {
-	b = appendUint(append(b, majorArray|3), w.Version)
-	b = appendBytes(append(b, majorArray|2), w.Header.Header)
-	b = appendHead(appendBytes(b, w.Header.Signature), majorArray, uint64(len(w.Txs)))
+	b = fastcbor.AppendUint(append(b, fastcbor.Array|3), w.Version)
+	b = fastcbor.AppendBytes(append(b, fastcbor.Array|2), w.Header.Header)
+	b = fastcbor.AppendHead(fastcbor.AppendBytes(b, w.Header.Signature), fastcbor.Array, uint64(len(w.Txs)))
 	for i := range w.Txs {
 		b = w.Txs[i].append(b)
 	}
@@ -105,83 +45,11 @@ func (w *blockWire) size() int {
 	return n
 }
 
-// append appends the record's encoding.
-func (w *keyWire) append(b []byte) []byte {
-	// The fields must come in the order of their CBOR keys, and be omitted exactly when the general codec omits them.
-	start, pairs := len(b), byte(1)
-	b = append(b, majorMap)
-	pair := func(key byte) { pairs, b = pairs+1, append(b, key) }
-	if !w.HolderID.IsZero() {
-		pair(1)
-		b = appendBytes(b, w.HolderID[:])
-	}
-	if w.Blocklisted {
-		pair(2)
-		b = append(b, simpleTrue)
-	}
-	b = appendHead(append(b, 3), majorArray, uint64(len(w.Certificates)))
-	for _, s := range w.Certificates {
-		b = s.EntryStatus.append(appendUint(append(b, majorArray|6), s.LogIndex))
-	}
-	if w.Lifecycle != 0 {
-		pair(4)
-		b = appendUint(b, w.Lifecycle)
-	}
-	if w.Activation != nil {
-		pair(5)
-		b = appendBytes(appendUint(append(b, majorArray|8), w.Activation.LogIndex), w.Activation.By[:])
-		if b = append(w.Activation.EntryStatus.append(b), simpleTrue); !w.Activation.Independent {
-			b[len(b)-1] = simpleFalse
-		}
-	}
-	if w.Retired {
-		pair(6)
-		b = append(b, simpleTrue)
-	}
-	if w.Successor != nil {
-		pair(7)
-		b = appendBytes(b, w.Successor[:])
-	}
-	if len(w.Denied) > 0 {
-		pair(8)
-		b = appendHead(b, majorArray, uint64(len(w.Denied)))
-		for _, d := range w.Denied {
-			b = appendBytes(b, d[:])
-		}
-	}
-	if len(w.Issued) > 0 {
-		pair(9)
-		b = appendHead(b, majorArray, uint64(len(w.Issued)))
-		for _, index := range w.Issued {
-			b = appendUint(b, index)
-		}
-	}
-	if w.KeyID != nil {
-		pair(10)
-		b = appendBytes(b, w.KeyID[:])
-	}
-	if w.Foreign != "" {
-		pair(12)
-		b = append(b, Encode(w.Foreign)...)
-	}
-	b[start] |= pairs
-	return b
-}
-
-// append appends the fields without an array head.
-func (s *EntryStatus) append(b []byte) []byte {
-	b = appendUint(b, uint64(s.Status))
-	b = appendUint(b, s.Cause)
-	b = appendUint(b, uint64(s.Since))
-	b = appendUint(b, s.Reason)
-	return appendUint(b, uint64(s.Authority))
-}
-
 // append appends the encoding of l without the enclosing entryWire.
 func (l *OpEntry) append(b []byte) []byte {
-	b = appendUint(append(b, majorMap|4, 1), l.Tx)
-	b = appendUint(append(b, 2), l.Position)
-	b = appendBytes(append(b, 3), l.Body)
+	b = fastcbor.AppendUint(append(b, fastcbor.Map|4, 1), l.Tx)
+	b = fastcbor.AppendUint(append(b, 2), l.Position)
+	b = fastcbor.AppendBytes(append(b, 3), l.Body)
 	return l.Effects.append(append(b, 4))
 }
 
@@ -189,15 +57,15 @@ func (l *OpEntry) append(b []byte) []byte {
 func (e *Effects) append(b []byte) []byte {
 	// The fields must come in the order of their CBOR keys. The map's header is completed last, when pairs is known.
 	start, pairs := len(b), byte(0)
-	b = append(b, majorMap)
+	b = append(b, fastcbor.Map)
 	bytes := func(key byte, p []byte) {
 		pairs++
-		b = appendBytes(append(b, key), p)
+		b = fastcbor.AppendBytes(append(b, key), p)
 	}
 	number := func(key byte, n uint64, keep bool) {
 		if n != 0 || keep {
 			pairs++
-			b = appendUint(append(b, key), n)
+			b = fastcbor.AppendUint(append(b, key), n)
 		}
 	}
 	if e.Owner != nil {
@@ -210,11 +78,11 @@ func (e *Effects) append(b []byte) []byte {
 	number(4, e.Possession, false)
 	if len(e.Runs) > 0 {
 		pairs++
-		b = appendHead(append(b, 5), majorArray, uint64(len(e.Runs)))
+		b = fastcbor.AppendHead(append(b, 5), fastcbor.Array, uint64(len(e.Runs)))
 		for _, r := range e.Runs {
-			b = appendUint(append(b, majorArray|3), r.First)
-			b = appendUint(b, r.Count)
-			b = appendUint(b, uint64(r.Status))
+			b = fastcbor.AppendUint(append(b, fastcbor.Array|3), r.First)
+			b = fastcbor.AppendUint(b, r.Count)
+			b = fastcbor.AppendUint(b, uint64(r.Status))
 		}
 	}
 	if e.Endorser != nil {
@@ -222,9 +90,9 @@ func (e *Effects) append(b []byte) []byte {
 	}
 	if len(e.Namespaces) > 0 {
 		pairs++
-		b = appendHead(append(b, 7), majorArray, uint64(len(e.Namespaces)))
+		b = fastcbor.AppendHead(append(b, 7), fastcbor.Array, uint64(len(e.Namespaces)))
 		for _, n := range e.Namespaces {
-			b = appendBytes(b, n[:])
+			b = fastcbor.AppendBytes(b, n[:])
 		}
 	}
 	number(8, e.Profile, false)
@@ -242,9 +110,9 @@ func (e *Effects) append(b []byte) []byte {
 	number(14, uint64(e.Authority), false)
 	if len(e.Members) > 0 {
 		pairs++
-		b = appendHead(append(b, 15), majorArray, uint64(len(e.Members)))
+		b = fastcbor.AppendHead(append(b, 15), fastcbor.Array, uint64(len(e.Members)))
 		for _, m := range e.Members {
-			b = appendUint(b, m)
+			b = fastcbor.AppendUint(b, m)
 		}
 	}
 	number(16, uint64(e.Decision), false)
@@ -254,7 +122,7 @@ func (e *Effects) append(b []byte) []byte {
 	}
 	if e.Suspension {
 		pairs++
-		b = append(b, 21, simpleTrue)
+		b = append(b, 21, fastcbor.True)
 	}
 	if e.Call != nil {
 		pairs++
@@ -262,19 +130,19 @@ func (e *Effects) append(b []byte) []byte {
 	}
 	if e.ServiceKey != nil {
 		pairs++
-		b = appendBytes(appendUint(b, 26), e.ServiceKey[:])
+		b = fastcbor.AppendBytes(fastcbor.AppendUint(b, 26), e.ServiceKey[:])
 	}
 	if e.Unproven {
 		pairs++
-		b = append(appendUint(b, 27), simpleTrue)
+		b = append(fastcbor.AppendUint(b, 27), fastcbor.True)
 	}
 	if e.Serial != "" {
 		pairs++
-		b = append(appendHead(appendUint(b, 28), majorText, uint64(len(e.Serial))), e.Serial...)
+		b = append(fastcbor.AppendHead(fastcbor.AppendUint(b, 28), fastcbor.Text, uint64(len(e.Serial))), e.Serial...)
 	}
 	if e.Foreign {
 		pairs++
-		b = append(appendUint(b, 29), simpleTrue)
+		b = append(fastcbor.AppendUint(b, 29), fastcbor.True)
 	}
 	b[start] |= pairs
 	return b

@@ -12,6 +12,9 @@ import (
 // ErrNotCanonical means that the input is not the canonical encoding of a value of the expected type.
 var ErrNotCanonical = errors.New("not canonically encoded")
 
+// maxArray is the length of the longest array that a decoder accepts.
+const maxArray = MaxOperations + 1
+
 type codec struct {
 	enc cbor.EncMode
 	dec cbor.DecMode
@@ -30,7 +33,7 @@ var newCodec = sync.OnceValue(func() codec {
 		TagsMd:            cbor.TagsForbidden,
 		ExtraReturnErrors: cbor.ExtraDecErrorUnknownField,
 		UTF8:              cbor.UTF8RejectInvalid,
-		MaxArrayElements:  MaxOperations + 1,
+		MaxArrayElements:  maxArray,
 		MaxMapPairs:       64,
 		MaxNestedLevels:   12,
 	}.DecMode()
@@ -56,7 +59,7 @@ func Encode(v any) []byte {
 // The caller must limit the size of data. Byte strings in v may share memory with data.
 func Decode(data []byte, v any) error {
 	if r, ok := v.(byHand); ok {
-		if !r.decode(data) {
+		if !r.DecodeCanonical(data) {
 			return fmt.Errorf("decoding %T: %w", v, ErrNotCanonical)
 		}
 		return nil

@@ -5,18 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 )
 
 // Operations that deal with a transaction whose execution crashes the members' nodes.
 const (
 	OpCrashStatement Op = 90 // the only operation of a transaction that a quorum of governance keys signs
 	OpRelease        Op = 91 // only in a proposal
-)
-
-// Records of refused transactions and their signers.
-const (
-	RecordCrash      RecordKind = 'H' // transaction id -> CrashRecord
-	RecordQuarantine RecordKind = 'J' // organisation id or key id -> Quarantine
 )
 
 // MaxStatementDelay is the number of blocks within which a [CrashStatement] must follow the block that it names. An
@@ -54,29 +50,12 @@ func (a *CrashStatement) Covers(b *CrashStatement) bool {
 // CrashStatementOf returns the statement that is the only operation of tx, or nil.
 func CrashStatementOf(tx *Parsed) *CrashStatement {
 	raw := tx.Bodies[0]
-	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != majorArray|2 || raw[1] != 0x18 || Op(raw[2]) != OpCrashStatement {
+	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != fastcbor.Array|2 || raw[1] != 0x18 || Op(raw[2]) != OpCrashStatement {
 		return nil
 	}
 	_, args, _ := ParseBody(raw) // a body that does not parse is refused in its turn
 	a, _ := args.(*CrashStatement)
 	return a
-}
-
-// A CrashRecord describes a transaction that was refused because it crashed the members' nodes.
-type CrashRecord struct {
-	Height    uint64 `cbor:"1,keyasint"`
-	Block     Hash   `cbor:"2,keyasint"`
-	LogIndex  uint64 `cbor:"3,keyasint"`           // log index of the transaction
-	Statement uint64 `cbor:"4,keyasint,omitempty"` // log index of the statement; 0 until it is in the log
-}
-
-// A Quarantine restricts the signers of a transaction that crashed the members' nodes, so that they cannot do it again.
-// A quarantined organisation can neither call contracts nor make proposals, except for a [Release]. A quarantined key
-// can only revoke. The zero organisation id stands for all transactions that no registered key signs, and those can
-// then only revoke.
-type Quarantine struct {
-	LogIndex uint64 `cbor:"1,keyasint"`           // log index of the refused transaction
-	Released uint64 `cbor:"2,keyasint,omitempty"` // log index of the vote that ended it; 0 while it applies
 }
 
 // Release ends the [Quarantine] of an organisation and of its keys.

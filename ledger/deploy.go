@@ -54,38 +54,6 @@ func SplitSource(source []byte) (bodies [][]byte, parts []Hash) {
 	return bodies, parts
 }
 
-// ReadSource joins the stored parts of a source text and checks their hashes. It returns nil if a part is missing.
-func ReadSource(get GetRecord, parts []Hash) (source []byte, err error) {
-	for _, id := range parts {
-		var part Source
-		if found, err := get.Into(RecordSource, id[:], &part); err != nil || !found {
-			return nil, err
-		}
-		if Sum(part.Text) != id {
-			return nil, fmt.Errorf("%w: source part %x has another hash", ErrBadRecord, id)
-		}
-		source = append(source, part.Text...)
-	}
-	return source, nil
-}
-
-// A ContractRecord is a contract as it is deployed now.
-type ContractRecord struct {
-	Deploy
-	Code     Hash   `cbor:"20,keyasint"`           // SHA-256 of the source text
-	LogIndex uint64 `cbor:"21,keyasint"`           // log index of the proposal or genesis operation that deployed it
-	Decision uint64 `cbor:"22,keyasint,omitempty"` // log index of the vote that approved the proposal
-}
-
-// ReadContract returns the record of a contract, or nil.
-func ReadContract(get GetRecord, name string) (*ContractRecord, error) {
-	c := new(ContractRecord)
-	if found, err := get.Into(RecordContract, ContractKey(name, nil), c); err != nil || !found {
-		return nil, err
-	}
-	return c, nil
-}
-
 // Appoint gives a key a role in a contract, or withdraws it. The organisation's admins sign it. For a bare key, the
 // organisation's service key with RightAppoint may sign instead. That key needs a CallRight for the contract, unless it
 // withdraws.
@@ -109,17 +77,4 @@ func (a *Appoint) Check() error {
 		return fmt.Errorf("a scope has at most %d bytes of UTF-8", MaxRoleScope)
 	}
 	return nil
-}
-
-// RolesKey returns the key of a RecordRoles record. Each organisation's appointments of a key have their own record, so
-// that they cannot raise the cost of reading another's, or count against another's limit.
-func RolesKey(name string, key Hash, by OrgID) []byte {
-	return ContractKey(name, append(key[:], by[:]...))
-}
-
-// An Appointment is one role of a key. A RecordRoles record is a list of them, oldest first.
-type Appointment struct {
-	_           struct{} `cbor:",toarray"`
-	Role, Scope string
-	Bare        bool // the key was a bare key; the role does not count if it becomes a device's or a service's
 }

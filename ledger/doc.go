@@ -1,5 +1,5 @@
 // Package ledger defines the ledger's data types and their encodings: transactions, blocks, log entries, receipts and
-// status proofs. It also defines [Reader] and [Submitter], the interfaces through which all other code uses a ledger.
+// status proofs. Other code writes to a ledger through a [Submitter], and reads it through package ledger/record.
 //
 // Every value has exactly one encoding, which is deterministic CBOR (RFC 8949 section 4.2.1). Decoding rejects input
 // that does not re-encode to the same bytes, and the parsers check sizes before they allocate memory. The formats are

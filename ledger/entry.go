@@ -121,7 +121,7 @@ type Effects struct {
 	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
 	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
 
-	// Unproven is set for a publication whose certificate is in an unproven KeyRecord. See [Effects.TargetOf].
+	// Unproven is set for a publication whose certificate is in an unproven record.Key. See [Effects.TargetOf].
 	Unproven bool `cbor:"27,keyasint,omitempty"`
 	// Serial is the device serial of a publication whose CA has an [Identifier]. See [Effects.SerialOf].
 	Serial string `cbor:"28,keyasint,omitempty"`
@@ -147,7 +147,7 @@ type Epoch struct {
 	Unlogged        []Unlogged        `cbor:"6,keyasint"`           // transactions of the block that have no log entry
 	Keys            *Hash             `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
 	Suspended       *SuspendedMembers `cbor:"8,keyasint,omitempty"` // nil if no member of MemberSet is suspended after this block
-	// QuorumRevocations is [ChannelRecord.QuorumRevocationsHash] after this block. A quorum's bulk revocation can end
+	// QuorumRevocations is record.Channel.QuorumRevocationsHash after this block. A quorum's bulk revocation can end
 	// an activation's independence without changing a status, so a reader of snapshots needs proof that it knows all of
 	// them.
 	QuorumRevocations *Hash `cbor:"9,keyasint,omitempty"`

@@ -2,55 +2,12 @@ package ledger
 
 import (
 	"bytes"
-	"encoding/binary"
 	"math/rand/v2"
 	"reflect"
 	"testing"
-)
 
-// fillRandom fills a value recursively with random data, and leaves some pointers and slices nil. Every field is
-// eventually set, which exposes a new field that the hand-written encoder lacks.
-func fillRandom(v reflect.Value, r *rand.Rand) {
-	empty := r.IntN(3) == 0
-	switch v.Kind() {
-	case reflect.Pointer:
-		if !empty {
-			v.Set(reflect.New(v.Type().Elem()))
-			fillRandom(v.Elem(), r)
-		}
-	case reflect.Slice:
-		if !empty {
-			v.Set(reflect.MakeSlice(v.Type(), r.IntN(300), 300))
-		}
-		fallthrough
-	case reflect.Array:
-		if v.Type().Elem().Kind() == reflect.Uint8 {
-			for b := v.Bytes(); len(b) > 0 && r.IntN(20) > 0; b = b[min(8, len(b)):] {
-				copy(b, binary.LittleEndian.AppendUint64(nil, r.Uint64()>>r.IntN(64)))
-			}
-			return
-		}
-		for i := range v.Len() {
-			if r.IntN(20) > 0 || v.Len() < 20 {
-				fillRandom(v.Index(i), r)
-			}
-		}
-	case reflect.String:
-		v.SetString("text"[:r.IntN(5)])
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if v.Type().Field(i).IsExported() {
-				fillRandom(v.Field(i), r)
-			}
-		}
-	case reflect.Bool:
-		v.SetBool(!empty)
-	default:
-		if !empty {
-			v.SetUint(r.Uint64() >> r.IntN(64) & (1<<v.Type().Bits() - 1))
-		}
-	}
-}
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor/fastcbortest"
+)
 
 // TestFastEncodingMatchesCodec checks that the hand-written encoders produce the same bytes as the general codec, and
 // that these decode to the same value.
@@ -63,20 +20,8 @@ func TestFastEncodingMatchesCodec(t *testing.T) {
 		}
 	}
 	for range 3000 {
-		var (
-			device DeviceRecord
-			certID CertIDRecord
-			pub    PublicationRecord
-			key    keyWire
-			op     OpEntry
-		)
-		for _, v := range []any{&device, &certID, &pub, &key, &op} {
-			fillRandom(reflect.ValueOf(v).Elem(), r)
-		}
-		demand(device.Encode(), device)
-		demand(certID.Encode(), certID)
-		demand(pub.Encode(), &pub)
-		demand(key.append(nil), &key)
+		var op OpEntry
+		fastcbortest.Fill(reflect.ValueOf(&op).Elem(), r)
 		demand(op.Encode()[3:], &op)
 
 		_, env, block := randomBlock(r)
@@ -93,9 +38,6 @@ func TestFastEncodingMatchesCodec(t *testing.T) {
 // reject whatever it rejects.
 func TestFastDecodingMatchesCodec(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	type plainDevice DeviceRecord
-	type plainCertID CertIDRecord
-	type plainPublication PublicationRecord
 	type plainTx Tx
 	type plainHeader Header
 	type plainEnvelope envelope
@@ -103,19 +45,13 @@ func TestFastDecodingMatchesCodec(t *testing.T) {
 	type plainBlock blockWire
 	accepted, refused := 0, 0
 	for range 20_000 {
-		var pub PublicationRecord
-		fillRandom(reflect.ValueOf(&pub).Elem(), r)
 		tx, env, block := randomBlock(r)
 		var header Header
-		fillRandom(reflect.ValueOf(&header).Elem(), r)
+		fastcbortest.Fill(reflect.ValueOf(&header).Elem(), r)
 		for _, c := range []struct {
 			raw        []byte
 			hand, want any
 		}{
-			{DeviceRecord{LogIndex: pub.LogIndex}.Encode(), &DeviceRecord{}, &plainDevice{}},
-			{CertIDRecord{LogIndex: pub.LogIndex}.Encode(), &CertIDRecord{}, &plainCertID{}},
-			{CertIDRecord{LogIndex: pub.LogIndex, Digests: pub.Batch}.Encode(), &CertIDRecord{}, &plainCertID{}},
-			{pub.Encode(), &PublicationRecord{}, &plainPublication{}},
 			{Encode(tx), &Tx{}, &plainTx{}},
 			{Encode(header), &Header{}, &plainHeader{}},
 			{Encode(env), &envelope{}, &plainEnvelope{}},
@@ -123,7 +59,7 @@ func TestFastDecodingMatchesCodec(t *testing.T) {
 			{Encode(block), &blockWire{}, &plainBlock{}},
 		} {
 			if r.IntN(2) == 0 {
-				c.raw = corrupt(c.raw, r)
+				c.raw = fastcbortest.Corrupt(c.raw, r)
 			}
 			err, want := Decode(c.raw, c.hand), Decode(c.raw, c.want)
 			if (err == nil) != (want == nil) {
@@ -178,30 +114,6 @@ func TestFastDecodingArrayLimit(t *testing.T) {
 	}
 }
 
-// corrupt changes random bytes of an encoding, mostly near its start, or changes its length.
-func corrupt(raw []byte, r *rand.Rand) []byte {
-	for range 1 + r.IntN(2) {
-		if len(raw) == 0 {
-			break
-		}
-		at := r.IntN(len(raw))
-		if r.IntN(2) == 0 {
-			at %= 20
-		}
-		switch r.IntN(4) {
-		case 0:
-			raw[at] = byte(r.Uint32())
-		case 1:
-			raw[at] ^= 1 << r.IntN(8)
-		case 2:
-			raw = append(raw[:at], append([]byte{byte(r.Uint32())}, raw[at:]...)...)
-		case 3:
-			raw = raw[:len(raw)-r.IntN(2)]
-		}
-	}
-	return raw
-}
-
 // TestFastPublishDecodingMatchesCodec checks that the hand-written decoder of publications agrees with the general
 // codec.
 func TestFastPublishDecodingMatchesCodec(t *testing.T) {
@@ -217,7 +129,7 @@ func TestFastPublishDecodingMatchesCodec(t *testing.T) {
 		}
 		raw := EncodeBody(OpPublish, p)
 		if r.IntN(3) > 0 {
-			raw = corrupt(raw, r)
+			raw = fastcbortest.Corrupt(raw, r)
 		}
 		if at := len(raw) - 1 - r.IntN(40); at > 0 && r.IntN(3) == 0 {
 			raw[at] ^= 1 << r.IntN(8) // in the CA field

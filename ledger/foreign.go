@@ -54,7 +54,7 @@ func (a *Foreign) Name() string { return a.Vendor + "/" + a.Serial }
 // Device returns the device hash.
 func (a *Foreign) Device() Hash { return Device(a.Operator, DeviceForeign, a.Name()) }
 
-// ID returns the id of the device's [KeyRecord]: SHA-256(ForeignContext || device hash || key id).
+// ID returns the id of the device's record.Key: SHA-256(ForeignContext || device hash || key id).
 func (a *Foreign) ID() Hash {
 	device, key := a.Device(), Sum(a.SPKI)
 	return sha256.Sum256(slices.Concat([]byte(ForeignContext), device[:], key[:]))
@@ -71,12 +71,4 @@ func (a *Foreign) Identity() *profile.Certificate {
 func ForeignIn(entry []byte) *Foreign {
 	a, _ := OperationIn(entry).(*Foreign)
 	return a
-}
-
-// DeviceWith returns the hash that the record's device has if its serial is the given one.
-func (k *KeyRecord) DeviceWith(serial string) Hash {
-	if k.Foreign != "" {
-		return Device(k.Owner, DeviceForeign, k.Foreign+"/"+serial)
-	}
-	return Device(k.Owner, DeviceSerial, serial)
 }

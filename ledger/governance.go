@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger/contract"
-
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // Governance operations.
@@ -162,30 +160,6 @@ func (s ProposalState) String() string {
 
 // Live reports whether a proposal may still take effect.
 func (s ProposalState) Live() bool { return s == ProposalOpen || s == ProposalWaiting }
-
-// A ProposalRecord is a proposal with its votes and outcome. Its key is the proposal's u64 log index.
-type ProposalRecord struct {
-	Propose
-	Member   uint64        `cbor:"20,keyasint"` // number of the proposing member; 0 if a report or Organisation opened it
-	Digest   Hash          `cbor:"21,keyasint"` // SHA-256 of its operation body
-	Proposed Millis        `cbor:"22,keyasint"` // block time
-	State    ProposalState `cbor:"23,keyasint"`
-	Votes    []MemberVote  `cbor:"24,keyasint"`           // each member's latest vote, by member number
-	Decided  Millis        `cbor:"25,keyasint,omitempty"` // block time at which it was approved, rejected, withdrawn or found expired
-	// LogIndex is the log index of the deciding vote or the withdrawal. If the members voted to withdraw the proposal,
-	// it is the index of the proposal to withdraw it.
-	LogIndex uint64      `cbor:"26,keyasint,omitempty"`
-	Height   uint64      `cbor:"27,keyasint,omitempty"` // height at which it took effect or failed
-	Code     reason.Code `cbor:"28,keyasint,omitempty"` // why it failed
-	Needed   uint64      `cbor:"29,keyasint"`           // approvals required, as of the last vote
-	// Signatures has the signatures on the proposed member set from the members that currently approve it.
-	Signatures []MemberSignature `cbor:"30,keyasint,omitempty"`
-	// Organisation is set if that organisation's admins proposed a contract.
-	Organisation *OrgID `cbor:"31,keyasint,omitempty"`
-}
-
-// Due returns the block time at which an approved proposal takes effect.
-func (p *ProposalRecord) Due() Millis { return p.Decided + p.Delay }
 
 // A MemberVote is a member's latest vote on a proposal.
 type MemberVote struct {

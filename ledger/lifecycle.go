@@ -13,7 +13,7 @@ import (
 // Each step names the device's current key and the log index of its previous lifecycle event. If two steps are signed
 // concurrently, only one of them can therefore succeed. The first step names the device's first publication instead.
 type LifecycleStep interface {
-	// Follows returns the id of the device's KeyRecord and the log index of its previous lifecycle event.
+	// Follows returns the id of the device's record.Key and the log index of its previous lifecycle event.
 	Follows() (target Hash, previous uint64)
 	// Op returns the operation's number.
 	Op() Op
@@ -26,7 +26,7 @@ type LifecycleStep interface {
 type Rekey struct {
 	Profile     uint64 `cbor:"1,keyasint"`
 	Certificate []byte `cbor:"2,keyasint"` // DER certificate for the new key
-	Target      Hash   `cbor:"3,keyasint"` // id of the old key's KeyRecord
+	Target      Hash   `cbor:"3,keyasint"` // id of the old key's record.Key
 	Previous    uint64 `cbor:"4,keyasint"`
 	Alg         int64  `cbor:"5,keyasint,omitempty"` // COSE algorithm of Proof
 	Proof       []byte `cbor:"6,keyasint,omitempty"` // signature by the new key over ProofMessage for the device's owner

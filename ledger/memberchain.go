@@ -45,20 +45,6 @@ type MemberSetLink struct {
 	Signatures []MemberSignature // sorted by key id and distinct; at most 2*MaxMembers
 }
 
-// A MemberSetRecord is a current or past member set. Its key is the document's u64 number. These records exist only
-// after the first change of members. Until then, the only set is in the ChannelRecord.
-type MemberSetRecord struct {
-	Document   []byte            `cbor:"1,keyasint"`
-	Signatures []MemberSignature `cbor:"2,keyasint"` // empty for the first set, which all members signed in genesis
-	LogIndex   uint64            `cbor:"3,keyasint"` // log index of the deciding vote or of the genesis operation
-	From       uint64            `cbor:"4,keyasint"` // first height that this set makes final
-}
-
-// Link returns the record as a link of a chain.
-func (r *MemberSetRecord) Link() MemberSetLink {
-	return MemberSetLink{Document: r.Document, Signatures: r.Signatures}
-}
-
 // A MemberChain is a list of member-set links, oldest first.
 type MemberChain struct {
 	_       struct{} `cbor:",toarray"`
@@ -327,9 +313,9 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 		if i > 0 && bytes.Compare(l.Signatures[i-1].Key[:], s.Key[:]) >= 0 {
 			return nil, reason.New(reason.MemberSetSignatures, "the signatures are not sorted and distinct")
 		}
-		spki := m.governance(s.Key)
+		spki := m.GovernanceKey(s.Key)
 		if spki == nil {
-			spki = next.governance(s.Key)
+			spki = next.GovernanceKey(s.Key)
 		}
 		switch {
 		case spki == nil:
@@ -342,8 +328,8 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 	return signed, nil
 }
 
-// governance returns the SPKI of the governance key with the given id, or nil.
-func (m *MemberSet) governance(id Hash) []byte {
+// GovernanceKey returns the SPKI of the governance key with the given id, or nil.
+func (m *MemberSet) GovernanceKey(id Hash) []byte {
 	for _, x := range m.Members {
 		if spki := x.Keys[KeyGovernance]; Sum(spki) == id {
 			return spki

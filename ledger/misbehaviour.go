@@ -143,14 +143,6 @@ func (f *Fact) Suspension(digest Hash, time Millis) *Propose {
 		Bodies: [][]byte{EncodeBody(OpMemberStatus, MemberStatusChange{Member: f.Member, Action: SuspendMember})}}
 }
 
-// A MisbehaviourRecord is a stored misbehaviour report. Its key is [Fact.ID].
-type MisbehaviourRecord struct {
-	Fact
-	LogIndex uint64 `cbor:"20,keyasint"`
-	Time     Millis `cbor:"21,keyasint"`           // block time
-	Proposal bool   `cbor:"22,keyasint,omitempty"` // the report is also a proposal to suspend the member
-}
-
 // MemberStatus records a member's misbehaviour reports and whether it is suspended. Its key is the u64 member number. A
 // member without reports or decisions about it has no such record.
 type MemberStatus struct {

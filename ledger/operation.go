@@ -7,6 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -94,7 +95,7 @@ const (
 type StatusChange struct {
 	Action     Action  `cbor:"1,keyasint"`
 	Scope      Scope   `cbor:"2,keyasint"`
-	Target     Hash    `cbor:"3,keyasint"`           // id of a KeyRecord, or the key id of an operator certificate
+	Target     Hash    `cbor:"3,keyasint"`           // id of a record.Key, or the key id of an operator certificate
 	LogIndex   *uint64 `cbor:"4,keyasint,omitempty"` // log index of the certificate; only for ScopeCertificate
 	Reason     uint64  `cbor:"5,keyasint"`           // RFC 5280 code; CertificateHold to suspend, RemoveFromCRL to resume
 	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // when the signer believes the key was compromised; unverified
@@ -323,32 +324,32 @@ func ParseBody(raw []byte) (Op, any, error) {
 
 // Announces reports whether raw begins like a body of the operation op. It decodes nothing, so the body may be invalid.
 func Announces(raw []byte, op Op) bool {
-	r := cborReader{rest: raw}
-	r.expect(majorArray | 2)
-	return Op(r.uint()) == op && !r.bad
+	r := fastcbor.Reader{Rest: raw}
+	r.Expect(fastcbor.Array | 2)
+	return Op(r.Uint()) == op && !r.Bad
 }
 
 // parsePublish is the fast path of ParseBody for a publication with a certificate and, optionally, a CA. It returns nil
 // for any other input, which the general codec then decodes or rejects. The certificate shares memory with raw.
 func parsePublish(raw []byte) *Publish {
-	r := cborReader{rest: raw}
-	r.expect(majorArray | 2)
-	r.expect(byte(OpPublish))
-	pairs := r.head(majorMap)
-	r.expect(1)
-	p := &Publish{Profile: r.uint()}
-	r.expect(2)
-	p.Certificate = r.bytes()
+	r := fastcbor.Reader{Rest: raw}
+	r.Expect(fastcbor.Array | 2)
+	r.Expect(byte(OpPublish))
+	pairs := r.Head(fastcbor.Map)
+	r.Expect(1)
+	p := &Publish{Profile: r.Uint()}
+	r.Expect(2)
+	p.Certificate = r.Bytes()
 	if pairs >= 3 {
-		r.expect(4)
+		r.Expect(4)
 		p.CA = new(Hash)
-		r.fixed(p.CA[:])
+		r.Fixed(p.CA[:])
 	}
 	if p.Attested = pairs == 4; p.Attested {
-		r.expect(5)
-		r.expect(0xf5) // true
+		r.Expect(5)
+		r.Expect(0xf5) // true
 	}
-	if !r.done() || len(p.Certificate) == 0 || pairs < 2 || pairs > 4 {
+	if !r.Done() || len(p.Certificate) == 0 || pairs < 2 || pairs > 4 {
 		return nil
 	}
 	return p

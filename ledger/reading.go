@@ -55,35 +55,3 @@ func ParseReaderToken(text string) (t ReaderToken, _ error) {
 	}
 	return t, nil
 }
-
-// A ReaderKey is a key that may read a private channel.
-type ReaderKey struct {
-	RegisteredKey
-	Organisation string // the name of its owner
-}
-
-// ReadReader returns the key with an id if it may read a private channel, and nil otherwise. An active organisation
-// reads with its admin keys, its valid service keys with RightRead, and its governance key in the current member set.
-func ReadReader(get GetRecord, id Hash, now Millis) (*ReaderKey, error) {
-	var k RegisteredKey
-	var owner OrgRecord
-	if found, err := get.Into(RecordRegistry, id[:], &k); !found {
-		return nil, err
-	}
-	if found, err := get.Into(RecordOrg, k.Owner[:], &owner); !found || owner.State != OrgActive {
-		return nil, err
-	}
-	reads := k.Role == KeyRoleAdmin || k.Line != nil && k.Line.Rights&RightRead != 0 && k.Line.InForce(now) && !k.Countersigned(&owner)
-	if k.Role == KeyRoleGovernance {
-		var channel ChannelRecord
-		var members MemberSet
-		if _, err := get.Into(RecordChannel, nil, &channel); err != nil {
-			return nil, err
-		}
-		reads = Decode(channel.MemberSet, &members) == nil && members.governance(id) != nil
-	}
-	if !reads {
-		return nil, nil
-	}
-	return &ReaderKey{k, owner.Name}, nil
-}

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -58,34 +57,8 @@ func (a *RuleChange) check() error {
 	return nil
 }
 
-// A RuleRecord is a scope's rule from a given height on. Old records are kept, so that the rules that applied to any
-// certificate can be found later.
-type RuleRecord struct {
-	Text     string `cbor:"1,keyasint"`           // empty if the rule was removed
-	LogIndex uint64 `cbor:"2,keyasint"`           // log index of the proposal
-	Decision uint64 `cbor:"3,keyasint"`           // log index of the deciding vote
-	Since    Millis `cbor:"4,keyasint,omitempty"` // time of the block that enacted it
-	Before   *Hash  `cbor:"5,keyasint,omitempty"` // TextHash of the rule that it replaced, or nil
-}
-
-// RuleKey returns the key of a RuleRecord: u64 profile || organisation id || u64 ^from, where from is the first height
-// at which the rule applies. The complement makes a scope's newest rule sort first.
-func RuleKey(s RuleScope, from uint64) []byte {
-	b := append(binary.BigEndian.AppendUint64(nil, s.Profile), s.Organisation[:]...)
-	return binary.BigEndian.AppendUint64(b, ^from)
-}
-
 // RuleKeySize is the length of a [RuleKey], in bytes.
 const RuleKeySize = 8 + len(OrgID{}) + 8
-
-// ParseRuleKey is the inverse of [RuleKey].
-func ParseRuleKey(key []byte) (s RuleScope, from uint64, err error) {
-	if len(key) != RuleKeySize {
-		return s, 0, fmt.Errorf("invalid key size for a rule record: %d bytes", len(key))
-	}
-	s.Profile, s.Organisation = binary.BigEndian.Uint64(key), OrgID(key[8:24])
-	return s, ^binary.BigEndian.Uint64(key[24:]), nil
-}
 
 // Scopes returns the scopes that a certificate is in, in the order in which their rules run. The first rule that
 // rejects the certificate determines the result.

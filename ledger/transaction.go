@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -102,9 +103,9 @@ const (
 func toBeSigned(protected, payload []byte, p Purpose) []byte {
 	const context = "Signature"
 	b := make([]byte, 0, 32+len(protected)+len(p)+len(payload))
-	b = append(append(b, majorArray|5, majorText|byte(len(context))), context...)
-	b = appendBytes(appendBytes(b, nil), protected) // the body has no protected header
-	return appendBytes(appendBytes(b, []byte(p)), payload)
+	b = append(append(b, fastcbor.Array|5, fastcbor.Text|byte(len(context))), context...)
+	b = fastcbor.AppendBytes(fastcbor.AppendBytes(b, nil), protected) // the body has no protected header
+	return fastcbor.AppendBytes(fastcbor.AppendBytes(b, []byte(p)), payload)
 }
 
 // A Signer signs transactions and other messages with one key. See [NewSigner].

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 func TestWeightCountsEverySignature(t *testing.T) {
@@ -81,7 +82,7 @@ func TestAllowanceOfAnOrganisation(t *testing.T) {
 
 // TestSmallAllowanceRecovers uses an allowance of less than a byte a second, as a key's reserve can be.
 func TestSmallAllowanceRecovers(t *testing.T) {
-	if left := (ledger.ByteCount{Used: 1024}).At(12*60*60*1000, 1024); left != 512 {
+	if left := (record.ByteCount{Used: 1024}).At(12*60*60*1000, 1024); left != 512 {
 		t.Errorf("after half a day, %d of 1024 bytes are left", left)
 	}
 }

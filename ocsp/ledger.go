@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// LedgerSource is a Source that reads from a ledger.Reader. Freshness reads the head before any status is read, so a
+// LedgerSource is a Source that reads from a record.Reader. Freshness reads the head before any status is read, so a
 // status is never reported as fresher than it is.
 type LedgerSource struct {
-	reader ledger.Reader
+	reader record.Reader
 
 	mu     sync.RWMutex           // guards chunks
 	chunks map[uint64]cachedChunk // by number; about 400 kB for each million log entries
@@ -33,11 +34,11 @@ var (
 )
 
 // NewLedgerSource returns a Source that reads from reader.
-func NewLedgerSource(reader ledger.Reader) *LedgerSource {
+func NewLedgerSource(reader record.Reader) *LedgerSource {
 	return &LedgerSource{reader: reader, chunks: make(map[uint64]cachedChunk)}
 }
 
-// pendingReader is a ledger.Reader that reports pending revocations, which are accepted but not yet final.
+// pendingReader is a record.Reader that reports pending revocations, which are accepted but not yet final.
 // PendingVersion changes whenever a result of RevocationPending may have changed.
 type pendingReader interface {
 	RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error)
@@ -80,11 +81,11 @@ func (s *LedgerSource) Proofs(ctx context.Context, index uint64) (Proofs, error)
 
 // Issuers implements Source.
 func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err error) {
-	for rec, err := range s.reader.Records(ctx, ledger.RecordCA, nil, nil) {
+	for rec, err := range s.reader.Records(ctx, record.KindCA, nil, nil) {
 		if err != nil {
 			return nil, fmt.Errorf("reading the registered CAs: %w", err)
 		}
-		var ca ledger.CARecord
+		var ca record.CA
 		if err := ledger.Decode(rec.Value, &ca); err != nil {
 			return nil, fmt.Errorf("reading a registered CA: %w", err)
 		}
@@ -94,9 +95,9 @@ func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err err
 }
 
 // FirstBlockTime returns the time of the log's first block, which is the value for Config.ArchiveCutoff.
-func FirstBlockTime(ctx context.Context, r ledger.Reader) (time.Time, error) {
-	var first ledger.BlockRecord
-	found, err := ledger.RecordsOf(ctx, r).Into(ledger.RecordHeight, make([]byte, 8), &first)
+func FirstBlockTime(ctx context.Context, r record.Reader) (time.Time, error) {
+	var first record.Block
+	found, err := record.GetterOf(ctx, r).Into(record.KindHeight, make([]byte, 8), &first)
 	if err == nil && !found {
 		err = ledger.ErrNotFound
 	}
@@ -109,7 +110,7 @@ func FirstBlockTime(ctx context.Context, r ledger.Reader) (time.Time, error) {
 // states maps the ledger statuses that a published certificate can have to States.
 var states = map[ledger.Status]State{ledger.Good: Good, ledger.Suspended: Suspended, ledger.Revoked: Revoked}
 
-// hashNumbers maps hashes to the algorithm numbers of ledger.CertIDKey.
+// hashNumbers maps hashes to the algorithm numbers of record.CertIDKey.
 var hashNumbers = map[crypto.Hash]uint8{crypto.SHA1: 1, crypto.SHA256: 2, crypto.SHA384: 3}
 
 // maxSerial is the maximum length of a published certificate's serial number, in content octets. A CA-issued
@@ -122,8 +123,8 @@ func (s *LedgerSource) Status(ctx context.Context, id CertID) (CertStatus, error
 	if !ok || len(id.Serial) > maxSerial {
 		return CertStatus{}, nil
 	}
-	get := ledger.RecordsOf(ctx, s.reader)
-	index, found, err := ledger.FindCertID(get, alg, id.IssuerNameHash, id.IssuerKeyHash, id.Serial)
+	get := record.GetterOf(ctx, s.reader)
+	index, found, err := record.FindCertID(get, alg, id.IssuerNameHash, id.IssuerKeyHash, id.Serial)
 	if err != nil || !found {
 		return CertStatus{}, err
 	}
@@ -149,17 +150,17 @@ func (s *LedgerSource) StatusOf(ctx context.Context, index uint64) (CertStatus, 
 		}
 		return CertStatus{Known: true, State: Good, LogIndex: index}, nil
 	}
-	get := ledger.RecordsOf(ctx, s.reader)
-	if c, err := ledger.ReadOperatorCertificate(get, index, get.BulkRevocations); err != nil {
+	get := record.GetterOf(ctx, s.reader)
+	if c, err := record.ReadOperatorCertificate(get, index, get.BulkRevocations); err != nil {
 		return CertStatus{}, err
 	} else if c != nil {
-		return certStatusOf(ledger.CertificateInfo{LogIndex: index, EntryStatus: c.EntryStatus})
+		return certStatusOf(record.CertificateInfo{LogIndex: index, EntryStatus: c.EntryStatus})
 	}
-	publication, err := ledger.ReadPublication(get, index)
+	publication, err := record.ReadPublication(get, index)
 	if err != nil {
 		return CertStatus{}, err
 	}
-	key, err := ledger.ReadKey(get, publication.Key)
+	key, err := record.ReadKey(get, publication.Key)
 	if err != nil {
 		return CertStatus{}, err
 	}
@@ -176,7 +177,7 @@ func (s *LedgerSource) StatusOf(ctx context.Context, index uint64) (CertStatus, 
 	return CertStatus{}, fmt.Errorf("log entry %d is in the CertID index but not in its key's record", index)
 }
 
-// chunkHasher is a ledger.Reader that knows the leaf hashes of the current status chunks, as a node does.
+// chunkHasher is a record.Reader that knows the leaf hashes of the current status chunks, as a node does.
 type chunkHasher interface {
 	ChunkHash(ctx context.Context, number uint64) (ledger.Hash, error)
 }
@@ -209,7 +210,7 @@ func (s *LedgerSource) chunk(ctx context.Context, number uint64) (*ledger.Chunk,
 }
 
 func (s *LedgerSource) readChunk(ctx context.Context, number uint64) (*ledger.Chunk, error) {
-	raw, err := ledger.RecordsOf(ctx, s.reader)(ledger.RecordChunk, binary.BigEndian.AppendUint64(nil, number))
+	raw, err := record.GetterOf(ctx, s.reader)(record.KindChunk, binary.BigEndian.AppendUint64(nil, number))
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +221,7 @@ func (s *LedgerSource) readChunk(ctx context.Context, number uint64) (*ledger.Ch
 	return &chunk, nil
 }
 
-func certStatusOf(c ledger.CertificateInfo) (CertStatus, error) {
+func certStatusOf(c record.CertificateInfo) (CertStatus, error) {
 	state, ok := states[c.Status]
 	if !ok {
 		return CertStatus{}, fmt.Errorf("log entry %d has the unexpected status %s", c.LogIndex, c.Status)

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -153,8 +154,8 @@ type lookupCounter struct {
 	n int
 }
 
-func (l *lookupCounter) Record(ctx context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
-	if kind == ledger.RecordCertID {
+func (l *lookupCounter) Record(ctx context.Context, kind record.Kind, key []byte) ([]byte, error) {
+	if kind == record.KindCertID {
 		l.n++
 	}
 	return l.Node.Record(ctx, kind, key)
@@ -199,9 +200,9 @@ func TestProofsMustMatchStatus(t *testing.T) {
 }
 
 // truncatedChunks is a Reader whose status chunks lack a byte.
-type truncatedChunks struct{ ledger.Reader }
+type truncatedChunks struct{ record.Reader }
 
-func (truncatedChunks) Record(context.Context, ledger.RecordKind, []byte) ([]byte, error) {
+func (truncatedChunks) Record(context.Context, record.Kind, []byte) ([]byte, error) {
 	return make([]byte, ledger.ChunkSize-1), nil
 }
 

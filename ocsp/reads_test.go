@@ -18,23 +18,24 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 // readCounter is a node that counts the reads from its index, by kind.
 type readCounter struct {
 	*node.Node
-	reads map[ledger.RecordKind]int
+	reads map[record.Kind]int
 }
 
-func (c *readCounter) Record(ctx context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (c *readCounter) Record(ctx context.Context, kind record.Kind, key []byte) ([]byte, error) {
 	c.reads[kind]++
 	return c.Node.Record(ctx, kind, key)
 }
 
 func (c *readCounter) Records(
-	ctx context.Context, kind ledger.RecordKind, prefix, after []byte,
-) iter.Seq2[ledger.Record, error] {
+	ctx context.Context, kind record.Kind, prefix, after []byte,
+) iter.Seq2[record.Record, error] {
 	c.reads[kind]++
 	return c.Node.Records(ctx, kind, prefix, after)
 }
@@ -77,7 +78,7 @@ func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit 
 // TestUncachedAnswerReadsOneRecord counts what a responder reads for a good certificate that it has not been asked
 // about. A status chunk serves 1,024 entries, and is read again only after one of them has changed.
 func TestUncachedAnswerReadsOneRecord(t *testing.T) {
-	type reads = map[ledger.RecordKind]int
+	type reads = map[record.Kind]int
 	for name, start := range map[string]func(*testing.T, *ledgertest.Consortium) (*node.Node, func([]byte)){
 		"member": startMember, "replica": startReplica,
 	} {
@@ -111,22 +112,22 @@ func TestUncachedAnswerReadsOneRecord(t *testing.T) {
 			for len(ders) < ledger.ChunkEntries {
 				publish(ledger.ChunkEntries / 4)
 			}
-			ask(0, crypto.SHA1, second.Good, reads{ledger.RecordCertID: 1, ledger.RecordChunk: 1, ledger.RecordCA: 1})
-			for _, hash := range ledger.CertIDAlgorithms() {
-				ask(1, hash, second.Good, reads{ledger.RecordCertID: 1})
+			ask(0, crypto.SHA1, second.Good, reads{record.KindCertID: 1, record.KindChunk: 1, record.KindCA: 1})
+			for _, hash := range record.CertIDAlgorithms() {
+				ask(1, hash, second.Good, reads{record.KindCertID: 1})
 			}
 
 			// A block makes the responder list the CAs once. It keeps the chunks that the block has not changed.
 			publish(1)
-			ask(2, crypto.SHA1, second.Good, reads{ledger.RecordCertID: 1, ledger.RecordCA: 1})
-			ask(3, crypto.SHA1, second.Good, reads{ledger.RecordCertID: 1})
+			ask(2, crypto.SHA1, second.Good, reads{record.KindCertID: 1, record.KindCA: 1})
+			ask(3, crypto.SHA1, second.Good, reads{record.KindCertID: 1})
 
 			revocation := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
 				Target: ledger.Sum(parseX509(t, ders[4]).RawSubjectPublicKeyInfo), Reason: ledger.KeyCompromise})
 			commit(c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{revocation},
 				"acme-cells/admin-1", "acme-cells/admin-2"))
 			ask(4, crypto.SHA1, second.Revoked, nil)
-			ask(5, crypto.SHA1, second.Good, reads{ledger.RecordCertID: 1})
+			ask(5, crypto.SHA1, second.Good, reads{record.KindCertID: 1})
 		})
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -16,8 +16,8 @@ import (
 func issuedWorld(t *testing.T) (*tlsWorld, *ledgertest.Authority) {
 	w := worldOf(t, ledgertest.Bootstrap(7, 4), 4)
 	a := w.c.Authority("acme-ca")
-	orgs := ledgertest.Registered(w.store.Records(ledger.RecordOrg, nil), func(o *ledger.OrgRecord) string { return o.Name })
-	names := ledgertest.Registered(w.store.Records(ledger.RecordNamespace, nil), func(n *ledger.NamespaceRecord) string { return n.Value })
+	orgs := ledgertest.Registered(w.store.Records(record.KindOrg, nil), func(o *record.Org) string { return o.Name })
+	names := ledgertest.Registered(w.store.Records(record.KindNamespace, nil), func(n *record.GrantedNamespace) string { return n.Value })
 	w.block("acme-cells/admin-1 acme-cells/admin-2", w.c.Register(a, "acme-ca", orgs["acme-cells"], names["ACME-"], names["acme-cells.example"]))
 	for i, serial := range []string{"ACME-1", "ACME-2"} {
 		w.certs[serial] = w.c.Issue(a, int64(100+i), serial, "acme-cells.example", "device/"+serial)

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -286,7 +287,7 @@ func (c *ledgerCopy) noteChanges(j *validated, next, before *state.State, block 
 		j.bodies[bodyKey+string(digest[:])] = binary.BigEndian.AppendUint64(nil, first+uint64(i))
 	}
 	for key, raw := range next.Writes() {
-		if ledger.RecordKind(key[0]) != ledger.RecordChunk || len(key) != 9 || len(raw) != ledger.ChunkSize {
+		if record.Kind(key[0]) != record.KindChunk || len(key) != 9 || len(raw) != ledger.ChunkSize {
 			continue
 		}
 		old, err := before.Chunk(binary.BigEndian.Uint64([]byte(key[1:])))

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -100,8 +101,8 @@ func (t roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 func TestIssuedCertificatesAreSampled(t *testing.T) {
 	w := newWorld(t)
 	a, ctx := w.c.Authority("acme-ca"), context.Background()
-	org := ledgertest.Registered(w.log.Records(ctx, ledger.RecordOrg, nil, nil), func(o *ledger.OrgRecord) string { return o.Name })["acme-cells"]
-	names := ledgertest.Registered(w.log.Records(ctx, ledger.RecordNamespace, nil, nil), func(n *ledger.NamespaceRecord) string { return n.Value })
+	org := ledgertest.Registered(w.log.Records(ctx, record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["acme-cells"]
+	names := ledgertest.Registered(w.log.Records(ctx, record.KindNamespace, nil, nil), func(n *record.GrantedNamespace) string { return n.Value })
 	w.block(w.log, facts, w.tx([][]byte{w.c.Register(a, "acme-ca", org, names["ACME-"], names[dns])}, "acme-cells/admin-1", "acme-cells/admin-2"))
 	index := w.block(w.log, facts, w.tx([][]byte{a.PublishBy(w.c.Issue(a, 100, "ACME-1", dns, "device/ACME-1"))}, "device/ACME-1"))
 	w.want()

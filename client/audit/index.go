@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -49,22 +49,22 @@ func (x *index) Get(key []byte) ([]byte, error) {
 }
 
 // record returns a state record, or nil if there is none.
-func (x *index) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (x *index) record(kind record.Kind, key []byte) ([]byte, error) {
 	return x.Get(state.Key(kind, key))
 }
 
 // Records implements state.Loader.
-func (x *index) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.Record, error] {
+func (x *index) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
 	return x.walk(state.Key(kind, prefix), state.Key(kind+1, nil), len(prefix))
 }
 
 // walk iterates over the records with keys in [from, to), and strips the first byte of each key. It stops at the first
 // key that differs from the key from in its first 1+matching bytes.
-func (x *index) walk(from, to []byte, matching int) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+func (x *index) walk(from, to []byte, matching int) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 		if err != nil {
-			yield(ledger.Record{}, err)
+			yield(record.Record{}, err)
 			return
 		}
 		defer it.Close()
@@ -73,12 +73,12 @@ func (x *index) walk(from, to []byte, matching int) iter.Seq2[ledger.Record, err
 			if k := it.Key(); len(k) < 1+matching || string(k[:1+matching]) != string(from[:1+matching]) {
 				break
 			}
-			if !yield(ledger.Record{Key: append([]byte{}, it.Key()[1:]...), Value: append([]byte{}, v...)}, err) {
+			if !yield(record.Record{Key: append([]byte{}, it.Key()[1:]...), Value: append([]byte{}, v...)}, err) {
 				return
 			}
 		}
 		if err := it.Error(); err != nil {
-			yield(ledger.Record{}, err)
+			yield(record.Record{}, err)
 		}
 	}
 }

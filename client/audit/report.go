@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -173,7 +174,7 @@ func (c *ledgerCopy) members(out *Report) error {
 		return err
 	}
 	suspended := map[uint64]bool{}
-	for rec, err := range c.index.Records(ledger.RecordMemberStatus, nil) {
+	for rec, err := range c.index.Records(record.KindMemberStatus, nil) {
 		var s ledger.MemberStatus
 		if err == nil {
 			err = ledger.Decode(rec.Value, &s)
@@ -192,8 +193,8 @@ func (c *ledgerCopy) members(out *Report) error {
 		}
 		out.Members = append(out.Members, row)
 	}
-	for rec, err := range c.index.Records(ledger.RecordMemberSet, nil) {
-		var r ledger.MemberSetRecord
+	for rec, err := range c.index.Records(record.KindMemberSet, nil) {
+		var r record.StoredMemberSet
 		if err == nil {
 			err = ledger.Decode(rec.Value, &r)
 		}
@@ -218,8 +219,8 @@ func (c *ledgerCopy) members(out *Report) error {
 // was due to take effect.
 func (c *ledgerCopy) proposals(out *Report) error {
 	within := func(index uint64) bool { return index >= out.Period.FirstIndex && index <= out.Period.LastIndex }
-	for rec, err := range c.index.Records(ledger.RecordProposal, nil) {
-		var p ledger.ProposalRecord
+	for rec, err := range c.index.Records(record.KindProposal, nil) {
+		var p record.Proposal
 		if err == nil {
 			err = ledger.Decode(rec.Value, &p)
 		}
@@ -293,8 +294,8 @@ type walker struct {
 
 func (c *ledgerCopy) walker(out *Report) (*walker, error) {
 	w := &walker{c: c, out: out, rows: map[ledger.OrgID]*OrganisationRow{}, spaces: map[ledger.OrgID]*NamespaceRow{}, refused: map[reason.Code]uint64{}}
-	for rec, err := range c.index.Records(ledger.RecordOrg, nil) {
-		var o ledger.OrgRecord
+	for rec, err := range c.index.Records(record.KindOrg, nil) {
+		var o record.Org
 		if err == nil {
 			err = ledger.Decode(rec.Value, &o)
 		}
@@ -394,8 +395,8 @@ func (w *walker) statuses(at uint64, e *ledger.Effects) error {
 		if r.First == at {
 			continue // the entry's own status
 		}
-		p, err := ledger.ReadPublication(w.c.index.record, r.First)
-		if errors.Is(err, ledger.ErrBadRecord) {
+		p, err := record.ReadPublication(w.c.index.record, r.First)
+		if errors.Is(err, record.ErrBadRecord) {
 			continue // An activation ended. It has no certificate.
 		}
 		if err != nil {
@@ -425,12 +426,12 @@ func (w *walker) bulkRevocationOwner(revocation ledger.BulkRevocationEffect) (ow
 	case len(ledger.OrgID{}):
 		return ledger.OrgID(revocation.Target), true
 	case len(ledger.BatchID{}):
-		var b ledger.BatchRecord
-		found, err := ledger.GetRecord(w.c.index.record).Into(ledger.RecordBatch, revocation.Target, &b)
+		var b record.Batch
+		found, err := record.Getter(w.c.index.record).Into(record.KindBatch, revocation.Target, &b)
 		return b.Owner, err == nil && found
 	case len(ledger.Hash{}):
-		var k ledger.RegisteredKey
-		found, err := ledger.GetRecord(w.c.index.record).Into(ledger.RecordRegistry, revocation.Target, &k)
+		var k record.RegisteredKey
+		found, err := record.Getter(w.c.index.record).Into(record.KindRegistry, revocation.Target, &k)
 		return k.Owner, err == nil && found
 	}
 	return owner, false
@@ -453,8 +454,8 @@ func (w *walker) space(id ledger.OrgID) *NamespaceRow {
 
 // end sorts the rows, and lists each namespace under its current owner.
 func (w *walker) end() error {
-	for rec, err := range w.c.index.Records(ledger.RecordNamespace, nil) {
-		var n ledger.NamespaceRecord
+	for rec, err := range w.c.index.Records(record.KindNamespace, nil) {
+		var n record.GrantedNamespace
 		if err == nil {
 			err = ledger.Decode(rec.Value, &n)
 		}

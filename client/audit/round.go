@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -434,8 +435,8 @@ func (c *ledgerCopy) missing(size uint64) (time.Time, bool) {
 	return b.Time.Time(), true
 }
 
-func (c *ledgerCopy) block(height uint64) (b ledger.BlockRecord, err error) {
-	found, err := ledger.GetRecord(c.index.record).Into(ledger.RecordHeight, state.Uint64Key(height), &b)
+func (c *ledgerCopy) block(height uint64) (b record.Block, err error) {
+	found, err := record.Getter(c.index.record).Into(record.KindHeight, state.Uint64Key(height), &b)
 	if err == nil && !found {
 		err = fmt.Errorf("no block at height %d", height)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/client/online"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -327,7 +328,7 @@ func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 				return nil, fmt.Errorf("choosing a sample: %w", err)
 			}
 			at = binary.BigEndian.Uint64(b[:]) % c.Size
-			if raw, err := c.index.record(ledger.RecordPublication, ledger.PublicationKey(at)); err != nil {
+			if raw, err := c.index.record(record.KindPublication, record.PublicationKey(at)); err != nil {
 				return nil, err
 			} else if raw != nil {
 				break
@@ -354,7 +355,7 @@ func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 // publishedFrom returns the log index of the first publication at or after at. It wraps around at the end of the log.
 func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 	for _, from := range []uint64{at, 0} {
-		for rec, err := range c.index.walk(append([]byte{byte(ledger.RecordPublication)}, ledger.PublicationKey(from)...), []byte{byte(ledger.RecordPublication) + 1}, 0) {
+		for rec, err := range c.index.walk(append([]byte{byte(record.KindPublication)}, record.PublicationKey(from)...), []byte{byte(record.KindPublication) + 1}, 0) {
 			if err != nil {
 				return 0, false, err
 			}
@@ -390,11 +391,11 @@ func (c *ledgerCopy) sampled(index uint64) (*sampled, error) {
 		x.status, x.cause, x.since = operator.Status, operator.Cause, operator.Since.Time()
 		return x, nil
 	}
-	p, err := ledger.ReadPublication(c.index.record, index)
+	p, err := record.ReadPublication(c.index.record, index)
 	if err != nil {
 		return bad(err)
 	}
-	k, err := c.state.KeyRecord(p.Key)
+	k, err := c.state.Key(p.Key)
 	if err != nil || k == nil {
 		return bad(fmt.Errorf("cannot read its key record (%v)", err))
 	}
@@ -409,11 +410,11 @@ func (c *ledgerCopy) sampled(index uint64) (*sampled, error) {
 
 // authority returns the most recently registered certificate of a CA.
 func (c *ledgerCopy) authority(id ledger.Hash) ([]byte, error) {
-	raw, err := c.index.record(ledger.RecordCA, id[:])
+	raw, err := c.index.record(record.KindCA, id[:])
 	if err != nil {
 		return nil, err
 	}
-	var rec ledger.CARecord
+	var rec record.CA
 	if err := ledger.Decode(raw, &rec); err != nil {
 		return nil, fmt.Errorf("reading CA %x: %w", id[:8], err)
 	}

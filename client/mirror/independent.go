@@ -16,7 +16,7 @@ type Identity struct {
 }
 
 // Overruled reports whether a quorum's bulk revocation has taken the independence from the activation at a log index.
-// identities are the certificates of the device's key, oldest first. [ledger.KeyRecord.ApplyBulkRevocations] has the
+// identities are the certificates of the device's key, oldest first. [record.Key.ApplyBulkRevocations] has the
 // rule.
 func (s *State) Overruled(activation uint64, identities []Identity) bool {
 	return slices.ContainsFunc(s.bulk, func(c bulkRevocationEntry) bool {

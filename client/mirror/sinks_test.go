@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
 	"github.com/quorate-pki/quorate/client/input"
@@ -26,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
@@ -123,7 +125,7 @@ var subjects = map[string]func(*history) subject{
 	"service": func(h *history) subject {
 		contracts := []string{"notes"}
 		other := mirror.Hook{Name: "other", Apply: func(tx *mirror.Tx, _ *mirror.Entry) error {
-			return tx.Delete(ledger.ContractKey("notes", []byte("note"))) // This must not reach the registry's record.
+			return tx.Delete(record.ContractKey("notes", []byte("note"))) // This must not reach the registry's record.
 		}}
 		m := h.openMirror(mirror.Config{CAs: []*x509.Certificate{h.issuer()}, Hooks: []mirror.Hook{registry.Hook(contracts), other}})
 		tracker, values := mirror.NewTracker(m), registry.New(registry.Config{Mirror: m, Contracts: contracts})

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -213,8 +214,8 @@ func TestCheckIssuedCertificate(t *testing.T) {
 	s := newSite()
 	defer s.stop()
 	a, ctx := s.Authority("acme-ca"), context.Background()
-	org := ledgertest.Registered(s.node.Records(ctx, ledger.RecordOrg, nil, nil), func(o *ledger.OrgRecord) string { return o.Name })["acme-cells"]
-	names := ledgertest.Registered(s.node.Records(ctx, ledger.RecordNamespace, nil, nil), func(n *ledger.NamespaceRecord) string { return n.Value })
+	org := ledgertest.Registered(s.node.Records(ctx, record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["acme-cells"]
+	names := ledgertest.Registered(s.node.Records(ctx, record.KindNamespace, nil, nil), func(n *record.GrantedNamespace) string { return n.Value })
 	s.submit("acme-cells/admin-1 acme-cells/admin-2", s.Register(a, "acme-ca", org, names["ACME-"], names["acme-cells.example"]))
 	der := s.Issue(a, 100, "ACME-1", "acme-cells.example", "device/ACME-1")
 	index := s.submit("device/ACME-1", a.PublishBy(der))

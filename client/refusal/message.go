@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -81,10 +82,10 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 }
 
 // usage returns today's usage of a line key or organisation as a node reports it, or nil if no node answers.
-func (x *Explainer) usage(ctx context.Context, id []byte) *ledger.Usage {
-	u := new(ledger.Usage)
-	for record, err := range x.publisher.Client.Records(ctx, ledger.RecordUsage, id, nil) {
-		if err != nil || slices.Equal(record.Key, id) && ledger.Decode(record.Value, u) != nil {
+func (x *Explainer) usage(ctx context.Context, id []byte) *record.Usage {
+	u := new(record.Usage)
+	for rec, err := range x.publisher.Client.Records(ctx, record.KindUsage, id, nil) {
+		if err != nil || slices.Equal(rec.Key, id) && ledger.Decode(rec.Value, u) != nil {
 			return nil
 		}
 		break // The exact key sorts first.

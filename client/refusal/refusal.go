@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -27,10 +28,10 @@ type Explainer struct {
 	once     sync.Once
 	ca, line *client.EndorserRegistration // nil if the publisher has none, or no node answered
 
-	registration ledger.CARecord // of the publisher's CA; zero if ca is nil
+	registration record.CA // of the publisher's CA; zero if ca is nil
 
 	usageOnce           sync.Once
-	lineUsage, orgUsage *ledger.Usage // nil if no node answered
+	lineUsage, orgUsage *record.Usage // nil if no node answered
 }
 
 // NewExplainer returns an Explainer. It reads the registrations of the publisher's CA and line key once, when it first
@@ -90,7 +91,7 @@ func (x *Explainer) load(ctx context.Context) {
 		p := x.publisher
 		if p.CA != nil {
 			x.ca, _ = p.Client.EndorsingCA(ctx, *p.CA)
-			_, _ = ledger.RecordsOf(ctx, p.Client).Into(ledger.RecordCA, p.CA[:], &x.registration)
+			_, _ = record.GetterOf(ctx, p.Client).Into(record.KindCA, p.CA[:], &x.registration)
 		}
 		if p.Signer != nil {
 			x.line, _ = p.Client.EndorsingKey(ctx, p.Signer.KeyID())
@@ -148,7 +149,7 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 	case reason.SelfSignature:
 		return cert.SigAlg.String()
 	case reason.TooManyCertificates:
-		return fmt.Sprintf("key %x has %d certificates", cert.Key.ID(), ledger.MaxCertificatesPerKey)
+		return fmt.Sprintf("key %x has %d certificates", cert.Key.ID(), record.MaxCertificatesPerKey)
 	case reason.KeyOfAnotherOwner, reason.KeyOfAnotherDevice, reason.KeyBlocklisted, reason.KeySuspended, reason.KeySuperseded,
 		reason.KeyOfTheConsortium:
 		return fmt.Sprintf("key %x", cert.Key.ID())

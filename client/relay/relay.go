@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,13 +30,13 @@ const maxBodies = 16
 
 // A Channel is a node or a client of the receiving channel.
 type Channel interface {
-	ledger.Reader
+	record.Reader
 	ledger.Submitter
 }
 
 // Round relays what the channel lacks: new member sets, changed statuses of imported certificates, and statuses that are
 // due for a refresh. It submits only what passes a dry run, so a dishonest node of the main channel cannot fill the log.
-func Round(ctx context.Context, main ledger.Reader, channel Channel, key ledger.Signer, now time.Time) error {
+func Round(ctx context.Context, main record.Reader, channel Channel, key ledger.Signer, now time.Time) error {
 	if err := followMembers(ctx, main, channel, key, now, false); err != nil {
 		return fmt.Errorf("relaying the main channel's members: %w", err)
 	}
@@ -67,15 +68,15 @@ func Round(ctx context.Context, main ledger.Reader, channel Channel, key ledger.
 }
 
 // Needed returns the status chunks that imported devices depend on, by number.
-func Needed(ctx context.Context, channel ledger.Reader, now time.Time) (map[uint64]*ledger.MainChunk, error) {
-	chunks := map[uint64]*ledger.MainChunk{}
-	for record, err := range channel.Records(ctx, ledger.RecordMainChunk, nil, nil) {
-		chunk := new(ledger.MainChunk)
-		if err := cmp.Or(err, ledger.Decode(record.Value, chunk)); err != nil {
+func Needed(ctx context.Context, channel record.Reader, now time.Time) (map[uint64]*record.MainChunk, error) {
+	chunks := map[uint64]*record.MainChunk{}
+	for rec, err := range channel.Records(ctx, record.KindMainChunk, nil, nil) {
+		chunk := new(record.MainChunk)
+		if err := cmp.Or(err, ledger.Decode(rec.Value, chunk)); err != nil {
 			return nil, fmt.Errorf("reading the imported status chunks: %w", err)
 		}
-		if len(record.Key) == 8 && chunk.Needed(ledger.MillisOf(now)) {
-			chunks[binary.BigEndian.Uint64(record.Key)] = chunk
+		if len(rec.Key) == 8 && chunk.Needed(ledger.MillisOf(now)) {
+			chunks[binary.BigEndian.Uint64(rec.Key)] = chunk
 		}
 	}
 	return chunks, nil
@@ -138,12 +139,12 @@ func imports(ctx context.Context, main *client.Client, org ledger.OrgID, ders []
 }
 
 // find returns the log index of an identity certificate with a proven key.
-func find(ctx context.Context, main ledger.Reader, der []byte) (uint64, error) {
+func find(ctx context.Context, main record.Reader, der []byte) (uint64, error) {
 	cert, err := profile.Read(der)
 	if err != nil {
 		return 0, err
 	}
-	k, err := ledger.ReadKey(ledger.RecordsOf(ctx, main), ledger.Sum(cert.SPKI))
+	k, err := record.ReadKey(record.GetterOf(ctx, main), ledger.Sum(cert.SPKI))
 	if err != nil {
 		return 0, err
 	}
@@ -156,7 +157,7 @@ func find(ctx context.Context, main ledger.Reader, der []byte) (uint64, error) {
 }
 
 // status returns the operation that relays a chunk, and the extra data of its proof.
-func status(ctx context.Context, main ledger.Reader, chunk uint64) ([]byte, *ledger.StatusExtra, error) {
+func status(ctx context.Context, main record.Reader, chunk uint64) ([]byte, *ledger.StatusExtra, error) {
 	answer, err := main.Status(ctx, chunk*ledger.ChunkEntries)
 	if err != nil {
 		return nil, nil, err
@@ -172,24 +173,24 @@ func status(ctx context.Context, main ledger.Reader, chunk uint64) ([]byte, *led
 
 // followMembers brings the channel up to the main channel's current member set. Genesis has only the hash of
 // the first set, whose document is not needed before an import or a change.
-func followMembers(ctx context.Context, main ledger.Reader, channel Channel, key ledger.Signer, now time.Time, importing bool) error {
+func followMembers(ctx context.Context, main record.Reader, channel Channel, key ledger.Signer, now time.Time, importing bool) error {
 	var bodies [][]byte
-	var ours, theirs ledger.ChannelRecord
-	get := ledger.RecordsOf(ctx, channel)
-	if _, err := get.Into(ledger.RecordChannel, nil, &ours); err != nil || ours.MainSet == nil {
+	var ours, theirs record.Channel
+	get := record.GetterOf(ctx, channel)
+	if _, err := get.Into(record.KindChannel, nil, &ours); err != nil || ours.MainSet == nil {
 		return cmp.Or(err, error(reason.New(reason.MainProof, "this channel has no main channel")))
 	}
-	if _, err := ledger.RecordsOf(ctx, main).Into(ledger.RecordChannel, nil, &theirs); err != nil || theirs.Channel != *ours.Main {
+	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil || theirs.Channel != *ours.Main {
 		return cmp.Or(err, error(reason.New(reason.MainProof, "the node serves another consortium")))
 	}
-	known, err := get(ledger.RecordMainSet, ours.MainSet[:])
+	known, err := get(record.KindMainSet, ours.MainSet[:])
 	if err != nil || (known != nil || !importing) && ledger.Sum(theirs.MemberSet) == *ours.MainSet {
 		return err
 	}
 	var links []ledger.MemberSetLink
-	for record, err := range main.Records(ctx, ledger.RecordMemberSet, nil, nil) {
-		var set ledger.MemberSetRecord
-		if err := cmp.Or(err, ledger.Decode(record.Value, &set)); err != nil {
+	for rec, err := range main.Records(ctx, record.KindMemberSet, nil, nil) {
+		var set record.StoredMemberSet
+		if err := cmp.Or(err, ledger.Decode(rec.Value, &set)); err != nil {
 			return fmt.Errorf("reading the main channel's member sets: %w", err)
 		}
 		links = append(links, set.Link())
@@ -203,7 +204,7 @@ func followMembers(ctx context.Context, main ledger.Reader, channel Channel, key
 	}
 	for _, link := range links[first:] {
 		hash := ledger.Sum(link.Document)
-		if known, _ := get(ledger.RecordMainSet, hash[:]); known == nil { // After an error, the set is relayed again.
+		if known, _ := get(record.KindMainSet, hash[:]); known == nil { // After an error, the set is relayed again.
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: &link}))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -116,7 +117,7 @@ func (w *world) removal(d device, org string) []byte {
 	return ledger.EncodeBody(ledger.OpImport, ledger.Import{Organisation: w.C.Org(org), Certificate: d.der})
 }
 
-func (w *world) status(main ledger.Reader) []byte {
+func (w *world) status(main record.Reader) []byte {
 	body, _, err := status(w.t.Context(), main, 0)
 	return testkit.Must(body, err)
 }
@@ -130,10 +131,10 @@ func (w *world) round() bool {
 
 func (w *world) wantGood(d device, want bool) {
 	w.t.Helper()
-	var record ledger.ImportedDevice
-	get := ledger.RecordsOf(w.t.Context(), w)
-	testkit.Must(get.Into(ledger.RecordImported, d.key[:], &record))
-	if got := testkit.Must(record.Good(get, ledger.MillisOf(w.now))); got != want {
+	var rec record.ImportedDevice
+	get := record.GetterOf(w.t.Context(), w)
+	testkit.Must(get.Into(record.KindImported, d.key[:], &rec))
+	if got := testkit.Must(rec.Good(get, ledger.MillisOf(w.now))); got != want {
 		w.t.Fatalf("the device is good: %v, want %v", got, want)
 	}
 }
@@ -333,7 +334,7 @@ func TestOnlyMembersRelayBeyondTheAllowance(t *testing.T) {
 		w.expect(reason.Accepted, w.status(w.main), signers...)
 		for key := range w.State.Writes() {
 			if strings.Contains(key, state.AllowancePrefix) {
-				w.State.Writes()[key] = ledger.Encode(ledger.Usage{Bytes: ledger.ByteCount{Used: 1 << 40, Second: uint64(w.now.Unix())}})
+				w.State.Writes()[key] = ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: 1 << 40, Second: uint64(w.now.Unix())}})
 			}
 		}
 		w.publish("ACME-3")

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
@@ -173,7 +174,7 @@ func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code
 		case errors.Is(err, ledger.ErrNotFound): // The device's own key is not registered.
 		case err != nil:
 			return endorser{}, err
-		case k.Role == ledger.KeyRoleAdmin || k.Role == ledger.KeyRoleRetired:
+		case k.Role == record.KeyRoleAdmin || k.Role == record.KeyRoleRetired:
 			return endorser{admins: k.Owner}, nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
@@ -113,11 +114,11 @@ func (t *trial) issuers(ctx context.Context, der []byte) (out []*ledger.Hash, er
 	if err != nil || !cert.Issued() {
 		return []*ledger.Hash{nil}, nil // A malformed certificate was refused before any rule ran.
 	}
-	for rec, err := range t.client.Records(ctx, ledger.RecordCA, nil, nil) {
+	for rec, err := range t.client.Records(ctx, record.KindCA, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var ca ledger.CARecord
+		var ca record.CA
 		if err := ledger.Decode(rec.Value, &ca); err != nil || len(rec.Key) != len(ledger.Hash{}) {
 			return nil, reason.New(reason.Malformed, "the node returned a malformed CA record: %v", err)
 		}

@@ -39,8 +39,8 @@ func (b *bench) fill() error {
 	cp := tlog.Checkpoint{Origin: b.consortium.Set.Policy(ch.Log).Origin, Size: st.Size(), Root: st.Root()}
 	signed := commit.Statement{Log: ch.Log, Height: ch.Height, Size: st.Size(), Root: st.Root(), Header: ch.Header, Time: uint64(time.Now().Unix())}
 	var sigs []tlog.Signature
-	for _, member := range b.consortium.Set.Members {
-		keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", member.Name))
+	for _, m := range b.consortium.Set.Members {
+		keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
 		if err != nil {
 			return err
 		}
@@ -48,8 +48,8 @@ func (b *bench) fill() error {
 			sigs = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, keys.Log.(ed25519.PrivateKey)))
 		}
 		// Sign through the signer memory, so that the node knows about this signature.
-		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(member.Name), layout.Signer), Keys: []crypto.Signer{keys.Cosigning},
-			Name: b.consortium.Set.CosignerName(member.Name), Origin: b.consortium.Set.Origin, Channel: ch.Channel, Inception: true})
+		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(m.Name), layout.Signer), Keys: []crypto.Signer{keys.Cosigning},
+			Name: b.consortium.Set.CosignerName(m.Name), Origin: b.consortium.Set.Origin, Channel: ch.Channel, Inception: true})
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // A Status is the status of a device.
@@ -116,7 +117,7 @@ func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uin
 // lifecycleStep records a device's new holder, or its retirement.
 func (w *writer) lifecycleStep(step ledger.LifecycleStep, e *ledger.Effects) error {
 	target, _ := step.Follows()
-	key, err := ledger.ReadKey(ledger.RecordsOf(w.Context(), w.source), target)
+	key, err := record.ReadKey(record.GetterOf(w.Context(), w.source), target)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -34,7 +35,7 @@ var schema string
 
 // A Source is the final state of one channel, from a node that the caller trusts.
 type Source interface {
-	ledger.Reader
+	record.Reader
 	// Changed returns a channel that is closed when Head changes.
 	Changed() <-chan struct{}
 }

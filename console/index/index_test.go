@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/reason"
@@ -22,7 +23,7 @@ import (
 
 // A source is a ledger that always looks changed, and counts the entry bundles that are read.
 type source struct {
-	ledger.Reader
+	record.Reader
 	bundles atomic.Int64
 }
 

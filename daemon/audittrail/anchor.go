@@ -30,8 +30,10 @@ const (
 
 	maxHeads   = 32
 	anchorWork = 60_000
-	notNewest  = reason.ContractRefused + 2
 )
+
+// notNewest is the refusal of an anchor that is not the newest.
+var notNewest = reason.ContractRefused + 2
 
 // quorumWait is how long Latest waits for a quorum of nodes before it relies on one.
 const quorumWait = 2 * time.Second

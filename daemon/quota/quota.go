@@ -6,11 +6,12 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // OfOrganisation returns an organisation's quotas, under the given name. Calls, the loading of contracts, appointments
 // and call rights all count as work.
-func OfOrganisation(get ledger.GetRecord, id ledger.OrgID, org *ledger.OrgRecord, name string, now time.Time) ([]daemon.Quota, error) {
+func OfOrganisation(get record.Getter, id ledger.OrgID, org *record.Org, name string, now time.Time) ([]daemon.Quota, error) {
 	u, err := usage(get, id[:], now)
 	return []daemon.Quota{
 		{Kind: "organisation_daily", Name: name, Used: u.Published, Limit: org.QuotaDay},
@@ -20,8 +21,8 @@ func OfOrganisation(get ledger.GetRecord, id ledger.OrgID, org *ledger.OrgRecord
 }
 
 // OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have none.
-func OfKey(get ledger.GetRecord, id ledger.Hash, key *ledger.RegisteredKey, name string, now time.Time) ([]daemon.Quota, error) {
-	if key.Line == nil && key.Role != ledger.KeyRoleGovernance {
+func OfKey(get record.Getter, id ledger.Hash, key *record.RegisteredKey, name string, now time.Time) ([]daemon.Quota, error) {
+	if key.Line == nil && key.Role != record.KeyRoleGovernance {
 		return nil, nil
 	}
 	u, err := usage(get, id[:], now)
@@ -40,10 +41,10 @@ func OfKey(get ledger.GetRecord, id ledger.Hash, key *ledger.RegisteredKey, name
 
 // OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
 // counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin keys.
-func OfCAs(cas []*ledger.CARecord, keys map[ledger.Hash]*ledger.RegisteredKey, name string, now time.Time) []daemon.Quota {
+func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name string, now time.Time) []daemon.Quota {
 	var reset, inUse, all uint64
 	for _, key := range keys {
-		if key.Role == ledger.KeyRoleAdmin || key.Role == ledger.KeyRoleRetired {
+		if key.Role == record.KeyRoleAdmin || key.Role == record.KeyRoleRetired {
 			reset = max(reset, key.Decision)
 		}
 	}
@@ -61,9 +62,9 @@ func OfCAs(cas []*ledger.CARecord, keys map[ledger.Hash]*ledger.RegisteredKey, n
 }
 
 // usage reads a usage record. The ledger resets the daily counts only at the first use on another day.
-func usage(get ledger.GetRecord, id []byte, now time.Time) (u ledger.Usage, err error) {
-	if _, err = get.Into(ledger.RecordUsage, id, &u); u.Day != ledger.MillisOf(now).Day() {
-		u = ledger.Usage{Total: u.Total}
+func usage(get record.Getter, id []byte, now time.Time) (u record.Usage, err error) {
+	if _, err = get.Into(record.KindUsage, id, &u); u.Day != ledger.MillisOf(now).Day() {
+		u = record.Usage{Total: u.Total}
 	}
 	return u, err
 }

@@ -5,26 +5,27 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 func TestOfCAs(t *testing.T) {
 	now, namespaces, revoked := time.Unix(1000, 0), []ledger.OrgID{{1}}, ledger.Hash{1}
-	keys := map[ledger.Hash]*ledger.RegisteredKey{
-		revoked: {Role: ledger.KeyRoleCA, BulkRevocations: []ledger.BulkRevocationRecord{{}}},
-		{2}:     {Role: ledger.KeyRoleAdmin, Decision: 10},
-		{3}:     {Role: ledger.KeyRoleGovernance, Decision: 99},
+	keys := map[ledger.Hash]*record.RegisteredKey{
+		revoked: {Role: record.KeyRoleCA, BulkRevocations: []record.BulkRevocation{{}}},
+		{2}:     {Role: record.KeyRoleAdmin, Decision: 10},
+		{3}:     {Role: record.KeyRoleGovernance, Decision: 99},
 	}
 	for name, test := range map[string]struct {
-		ca         ledger.CARecord
+		ca         record.CA
 		inUse, all uint64
 	}{
-		"in use":              {ledger.CARecord{Namespaces: namespaces, NotAfter: 1000, LogIndex: 10}, 1, 1},
-		"retired":             {ledger.CARecord{NotAfter: 1000, LogIndex: 10}, 0, 1},
-		"expired":             {ledger.CARecord{Namespaces: namespaces, NotAfter: 999, LogIndex: 10}, 0, 1},
-		"bulk-revoked":        {ledger.CARecord{Namespaces: namespaces, NotAfter: 1000, LogIndex: 10, Key: revoked}, 0, 1},
-		"from earlier admins": {ledger.CARecord{Namespaces: namespaces, NotAfter: 1000, LogIndex: 9}, 0, 0},
+		"in use":              {record.CA{Namespaces: namespaces, NotAfter: 1000, LogIndex: 10}, 1, 1},
+		"retired":             {record.CA{NotAfter: 1000, LogIndex: 10}, 0, 1},
+		"expired":             {record.CA{Namespaces: namespaces, NotAfter: 999, LogIndex: 10}, 0, 1},
+		"bulk-revoked":        {record.CA{Namespaces: namespaces, NotAfter: 1000, LogIndex: 10, Key: revoked}, 0, 1},
+		"from earlier admins": {record.CA{Namespaces: namespaces, NotAfter: 1000, LogIndex: 9}, 0, 0},
 	} {
-		if got := OfCAs([]*ledger.CARecord{&test.ca}, keys, "acme", now); got[0].Used != test.inUse || got[1].Used != test.all {
+		if got := OfCAs([]*record.CA{&test.ca}, keys, "acme", now); got[0].Used != test.inUse || got[1].Used != test.all {
 			t.Errorf("%s: got %+v, want %d in use and %d in all", name, got, test.inUse, test.all)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
@@ -121,7 +122,7 @@ func (w *world) local(args ...string) {
 }
 
 // eachRecord calls f for each of the honest node's records of a kind.
-func eachRecord[T any](w *world, kind ledger.RecordKind, f func(key []byte, v *T)) {
+func eachRecord[T any](w *world, kind record.Kind, f func(key []byte, v *T)) {
 	w.t.Helper()
 	c, err := client.New(client.Config{Nodes: []string{w.node}})
 	if err != nil {
@@ -142,7 +143,7 @@ func eachRecord[T any](w *world, kind ledger.RecordKind, f func(key []byte, v *T
 // org returns the id of an organisation.
 func (w *world) org(name string) (id string) {
 	w.t.Helper()
-	eachRecord(w, ledger.RecordOrg, func(key []byte, o *ledger.OrgRecord) {
+	eachRecord(w, record.KindOrg, func(key []byte, o *record.Org) {
 		if o.Name == name {
 			id = hex.EncodeToString(key)
 		}
@@ -153,7 +154,7 @@ func (w *world) org(name string) (id string) {
 // namespace returns the id of the namespace with the given value.
 func (w *world) namespace(value string) (id string) {
 	w.t.Helper()
-	eachRecord(w, ledger.RecordNamespace, func(key []byte, n *ledger.NamespaceRecord) {
+	eachRecord(w, record.KindNamespace, func(key []byte, n *record.GrantedNamespace) {
 		if n.Value == value {
 			id = hex.EncodeToString(key)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -189,7 +190,7 @@ func TestProxyHidesChannel(t *testing.T) {
 	ask := func(code int, name string, lie func(*wire.Records)) {
 		t.Helper()
 		w.expect(name, func(_ string, body []byte, a *answer) []byte {
-			if a != nil && strings.HasSuffix(a.path, fmt.Sprintf("/records/%c", ledger.RecordFurther)) {
+			if a != nil && strings.HasSuffix(a.path, fmt.Sprintf("/records/%c", record.KindFurther)) {
 				var page wire.Records
 				if json.Unmarshal(a.body, &page) == nil {
 					lie(&page)

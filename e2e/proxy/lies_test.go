@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -94,14 +95,14 @@ func (w *world) pointTo(cert string, index uint64) func(*answer) {
 		if json.Unmarshal(a.body, &page) != nil || len(page.Records) == 0 {
 			return
 		}
-		var p ledger.PublicationRecord
+		var p record.Publication
 		raw := make([]byte, len(page.Records[0].Value)/2)
 		fmt.Sscanf(page.Records[0].Value, "%x", &raw)
 		if ledger.Decode(raw, &p) == nil {
 			p.Key, p.DER = name.Key, name.Certificate
 			raw = ledger.Encode(p)
 		} else { // It is the key's record.
-			k := ledger.KeyRecord{Certificates: []ledger.CertificateInfo{{LogIndex: index, EntryStatus: ledger.EntryStatus{Status: ledger.Good, Cause: index}}}}
+			k := record.Key{Certificates: []record.CertificateInfo{{LogIndex: index, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: index}}}}
 			raw = k.Encode()
 		}
 		page.Records[0].Value = fmt.Sprintf("%x", raw)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
@@ -77,19 +78,19 @@ func TestProxyLiesAboutRules(t *testing.T) {
 	}
 	lies := []struct {
 		name string
-		lie  func(key *string, r *ledger.RuleRecord)
+		lie  func(key *string, r *record.Rule)
 	}{
-		{"altered text", func(_ *string, r *ledger.RuleRecord) { r.Text = "def admit(c):\n    return True\n" }},
-		{"removed", func(_ *string, r *ledger.RuleRecord) { r.Text = "" }},
-		{"proposal of another rule", func(_ *string, r *ledger.RuleRecord) { r.LogIndex = history[1].LogIndex }},
-		{"approval of another rule", func(_ *string, r *ledger.RuleRecord) { r.Decision = history[1].Decision }},
-		{"record of another rule", func(_ *string, r *ledger.RuleRecord) { *r = history[1] }},
-		{"vote that was not the deciding one", func(_ *string, r *ledger.RuleRecord) { r.Decision -= 3 }},
-		{"entry that is not a proposal", func(_ *string, r *ledger.RuleRecord) { r.LogIndex = 1 }},
-		{"index beyond the log", func(_ *string, r *ledger.RuleRecord) { r.LogIndex = 1 << 40 }},
-		{"scope of another profile", func(key *string, _ *ledger.RuleRecord) { *key = "0000000000000001" + (*key)[16:] }},
-		{"scope of an organisation", func(key *string, _ *ledger.RuleRecord) { *key = (*key)[:16] + strings.Repeat("01", 16) + (*key)[48:] }},
-		{"truncated scope", func(key *string, _ *ledger.RuleRecord) { *key = (*key)[:16] }},
+		{"altered text", func(_ *string, r *record.Rule) { r.Text = "def admit(c):\n    return True\n" }},
+		{"removed", func(_ *string, r *record.Rule) { r.Text = "" }},
+		{"proposal of another rule", func(_ *string, r *record.Rule) { r.LogIndex = history[1].LogIndex }},
+		{"approval of another rule", func(_ *string, r *record.Rule) { r.Decision = history[1].Decision }},
+		{"record of another rule", func(_ *string, r *record.Rule) { *r = history[1] }},
+		{"vote that was not the deciding one", func(_ *string, r *record.Rule) { r.Decision -= 3 }},
+		{"entry that is not a proposal", func(_ *string, r *record.Rule) { r.LogIndex = 1 }},
+		{"index beyond the log", func(_ *string, r *record.Rule) { r.LogIndex = 1 << 40 }},
+		{"scope of another profile", func(key *string, _ *record.Rule) { *key = "0000000000000001" + (*key)[16:] }},
+		{"scope of an organisation", func(key *string, _ *record.Rule) { *key = (*key)[:16] + strings.Repeat("01", 16) + (*key)[48:] }},
+		{"truncated scope", func(key *string, _ *record.Rule) { *key = (*key)[:16] }},
 	}
 	cert := w.device()
 	for _, c := range lies {
@@ -129,7 +130,7 @@ func TestProxyLiesAboutRules(t *testing.T) {
 }
 
 // rules returns the honest node's rule records.
-func (w *world) rules() (out []ledger.RuleRecord) {
+func (w *world) rules() (out []record.Rule) {
 	w.t.Helper()
 	var page wire.Records
 	if err := json.Unmarshal(w.get("/v1/main/records/a"), &page); err != nil {
@@ -137,7 +138,7 @@ func (w *world) rules() (out []ledger.RuleRecord) {
 	}
 	for _, rec := range page.Records {
 		raw, err := hex.DecodeString(rec.Value)
-		var r ledger.RuleRecord
+		var r record.Rule
 		if err == nil {
 			err = ledger.Decode(raw, &r)
 		}

@@ -90,7 +90,7 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 4 {
 		ts.Fatalf("usage: asks NAME ADDRESS MEMBER GENESIS")
 	}
-	name, address, member := args[0], args[1], args[2]
+	name, address, target := args[0], args[1], args[2]
 	read := func(path string) *member.Channel {
 		raw, err := os.ReadFile(ts.MkAbs(path))
 		ts.Check(err)
@@ -104,11 +104,11 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	key, err := ca.ReadSigner(ts.MkAbs("q/orgs/" + name + "/tls.key"))
 	ts.Check(err)
-	n, err := peer.New(peer.Config{Members: of.Set, Self: name, Key: key, Addresses: map[string]string{member: address}, Now: time.Now,
+	n, err := peer.New(peer.Config{Members: of.Set, Self: name, Key: key, Addresses: map[string]string{target: address}, Now: time.Now,
 		Log: slog.New(slog.DiscardHandler), Tag: ledger.Sum(of.GenesisBlock)})
 	ts.Check(err)
 	defer n.Close()
-	resp, err := n.Client().Get("http://" + member + "/peer/1/checkpoint")
+	resp, err := n.Client().Get("http://" + target + "/peer/1/checkpoint")
 	if err != nil {
 		if !neg {
 			ts.Fatalf("%v", err)
@@ -119,9 +119,9 @@ func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 	body, err := io.ReadAll(resp.Body)
 	ts.Check(err)
 	if !strings.HasPrefix(string(body), of.Set.Origin(0)+"\n") {
-		ts.Fatalf("%s answers %q", member, body)
+		ts.Fatalf("%s answers %q", target, body)
 	}
 	if neg {
-		ts.Fatalf("%s answered %s, which is not a member of the channel", member, name)
+		ts.Fatalf("%s answered %s, which is not a member of the channel", target, name)
 	}
 }

@@ -46,8 +46,8 @@ func scriptLeads(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // reportedLeader returns the leader's name as a member reports it, or "" if the member knows no leader.
-func reportedLeader(ts *testscript.TestScript, member string) string {
-	url := strings.Fields(ts.ReadFile(member + ".out"))[1]
+func reportedLeader(ts *testscript.TestScript, name string) string {
+	url := strings.Fields(ts.ReadFile(name + ".out"))[1]
 	resp, err := http.Get(url + member.HealthPrefix)
 	ts.Check(err)
 	defer resp.Body.Close()

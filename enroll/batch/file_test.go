@@ -217,7 +217,7 @@ func TestSerialsComeFromTheCertificates(t *testing.T) {
 			t.Errorf("a mislabelled item has the serial %q, error %v", got.Serial, err)
 		}
 	}
-	rec := record{Results: []Result{{Serial: it.Serial}}}
+	rec := journalRecord{Results: []Result{{Serial: it.Serial}}}
 	testkit.Check(t, rec.pack([]Receipt{{Certificate: it.DER}}))
 	if err := rec.find(map[string]bool{it.Serial: true}, func(string, Receipt) error { return nil }); err == nil {
 		t.Error("the receipt of ACME-1 was returned for ACME-2")
@@ -226,7 +226,7 @@ func TestSerialsComeFromTheCertificates(t *testing.T) {
 
 func FuzzFiles(f *testing.F) {
 	it := item("ACME-1", newKey())
-	rec := &record{Results: []Result{{Serial: "ACME-1"}}}
+	rec := &journalRecord{Results: []Result{{Serial: "ACME-1"}}}
 	testkit.Check(f, rec.pack([]Receipt{{Certificate: it.DER}}))
 	cfg := signedBy(newKey())
 	f.Add(encode(f, cfg, []Item{it}))

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -54,7 +55,7 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 	}
 	picked, named := make([]bool, f.count), map[string]string{}
 	for _, p := range f.extents {
-		var ca ledger.CARecord
+		var ca record.CA
 		s, err := f.slice(p)
 		if err == nil && c != nil {
 			err = c.Retry(ctx, func() (err error) { ca, err = s.registration(ctx, c); return err })

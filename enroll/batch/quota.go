@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -71,8 +72,8 @@ func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now tim
 		{fmt.Sprintf("line key %x", line), line[:], v.Line.QuotaDay, v.Line.QuotaTotal},
 		{"organisation " + v.Organisation.Name, v.Line.Owner[:], v.Organisation.QuotaDay, v.Organisation.QuotaTotal},
 	} {
-		var u ledger.Usage
-		if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordUsage, h.id, &u); err != nil {
+		var u record.Usage
+		if _, err := record.GetterOf(ctx, c).Into(record.KindUsage, h.id, &u); err != nil {
 			return nil, fmt.Errorf("reading the quotas: %w", err)
 		}
 		if u.Day != ledger.MillisOf(now).Day() {

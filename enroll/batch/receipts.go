@@ -29,20 +29,20 @@ type Receipt struct {
 	Proof       []byte   // a C2SP tlog-proof, as verify.Receipt takes it
 }
 
-// A record holds the results and receipts of one slice.
-type record struct {
+// A journalRecord holds the results and receipts of one slice.
+type journalRecord struct {
 	Slice   ledger.Hash `cbor:"1,keyasint"` // the digest of its frame in the batch file
 	Results []Result    `cbor:"2,keyasint"`
 	Packed  []byte      `cbor:"3,keyasint"` // one Receipt for each result, in CBOR, compressed by S2
 }
 
-func (r *record) pack(receipts []Receipt) error {
+func (r *journalRecord) pack(receipts []Receipt) error {
 	raw, err := cbor.Marshal(receipts)
 	r.Packed = s2.Encode(nil, raw)
 	return err
 }
 
-func (r *record) unpack() (receipts []Receipt, err error) {
+func (r *journalRecord) unpack() (receipts []Receipt, err error) {
 	if n, err := s2.DecodedLen(r.Packed); err != nil || n > 2*maxFrame {
 		return nil, errDamaged
 	}
@@ -86,7 +86,7 @@ func (j *journal) resume(want []byte) error {
 		return err
 	}
 	for offset := int64(n); ; {
-		var r record
+		var r journalRecord
 		frame, err := readFrame(j.f, offset, &r)
 		switch {
 		case err == io.EOF:
@@ -106,12 +106,12 @@ func (j *journal) earlier(slice ledger.Hash) ([]Result, error) {
 	if !ok {
 		return nil, nil
 	}
-	var r record
+	var r journalRecord
 	_, err := readFrame(j.f, offset, &r)
 	return r.Results, err
 }
 
-func (j *journal) append(r *record) error {
+func (j *journal) append(r *journalRecord) error {
 	frame, err := encodeFrame(r)
 	if err == nil {
 		_, err = j.f.Write(frame)
@@ -133,7 +133,7 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 		wanted[s] = true
 	}
 	for offset := int64(receiptsHead); len(wanted) > 0; {
-		var rec record
+		var rec journalRecord
 		frame, err := readFrame(r, offset, &rec)
 		if err == nil {
 			err = rec.find(wanted, found)
@@ -152,7 +152,7 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 }
 
 // find passes on the record's receipts that are wanted, and removes their serials from wanted.
-func (r *record) find(wanted map[string]bool, found func(string, Receipt) error) (err error) {
+func (r *journalRecord) find(wanted map[string]bool, found func(string, Receipt) error) (err error) {
 	var receipts []Receipt
 	for i, res := range r.Results {
 		name := res.Serial

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,7 +30,7 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 	}
 	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
 	uses, passOf := make([]use, 0, min(f.count, perPass)), make([]uint32, f.count)
-	var cas sync.Map // from a CA's certificate to its ledger.CARecord
+	var cas sync.Map // from a CA's certificate to its record.CA
 	var mislabelled atomic.Bool
 	// Equal keys have equal hashes, so they meet in the same pass. passOf starts as zero for every item, and has the
 	// item's real pass once the first pass has parsed it. Workers write it for different items.
@@ -40,7 +41,7 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 				return nil, err
 			}
 			known, ok := cas.Load(string(s.CA))
-			ca, _ := known.(ledger.CARecord)
+			ca, _ := known.(record.CA)
 			if c != nil && !ok {
 				if ca, err = s.registration(ctx, c); err != nil {
 					return nil, err

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -36,9 +37,9 @@ func (f *File) Contents() (root ledger.Hash, paths [][]ledger.Hash, err error) {
 }
 
 // registration returns the record of the slice's CA, which says what identifies a device. It is zero if there is none.
-func (s *slice) registration(ctx context.Context, c *client.Client) (ca ledger.CARecord, err error) {
+func (s *slice) registration(ctx context.Context, c *client.Client) (ca record.CA, err error) {
 	if id := s.caID(); id != nil {
-		_, err = ledger.RecordsOf(ctx, c).Into(ledger.RecordCA, id[:], &ca)
+		_, err = record.GetterOf(ctx, c).Into(record.KindCA, id[:], &ca)
 	}
 	return ca, err
 }
@@ -146,9 +147,9 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 // loadApproval prepares the upload of a batch that the admins have approved as a rework. It does nothing for other
 // batches.
 func (u *upload) loadApproval(ctx context.Context) (err error) {
-	var b ledger.BatchRecord
+	var b record.Batch
 	id := u.f.ID()
-	if _, err := ledger.RecordsOf(ctx, u.Client).Into(ledger.RecordBatch, id[:], &b); err != nil || b.Rework == nil {
+	if _, err := record.GetterOf(ctx, u.Client).Into(record.KindBatch, id[:], &b); err != nil || b.Rework == nil {
 		return err
 	}
 	if u.root, u.paths, err = u.f.Contents(); err == nil && u.root != b.Rework.Root {

@@ -53,7 +53,7 @@ func (s *Submitter) Submit(ctx context.Context, f *File, receiptsPath string, si
 	work := func(ctx context.Context, p extent) (*submitted, error) { return u.submitSlice(ctx, p, j) }
 	err = pipeline(ctx, inFlight, slices.Values(f.extents), work, func(done *submitted) error {
 		if done.changed {
-			if err := j.append(&done.record); err != nil {
+			if err := j.append(&done.journalRecord); err != nil {
 				return fmt.Errorf("saving the receipts: %w", err)
 			}
 		}
@@ -104,7 +104,7 @@ func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err erro
 
 // submitted is the outcome of a slice in this run.
 type submitted struct {
-	record
+	journalRecord
 	changed bool // the receipts file does not have these results
 	byCA    bool
 }
@@ -116,7 +116,7 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 	}
 	if earlier != nil && !slices.ContainsFunc(earlier, func(r Result) bool { return !r.Code.OK() }) &&
 		!slices.Contains(u.repeated[p.first:][:p.count], true) {
-		return &submitted{record: record{Results: earlier}}, nil
+		return &submitted{journalRecord: journalRecord{Results: earlier}}, nil
 	}
 	part, err := u.f.slice(p)
 	if err != nil {
@@ -126,7 +126,7 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 	if err != nil {
 		return nil, err
 	}
-	done := &submitted{record: record{Slice: p.digest, Results: results}, byCA: part.CA != nil}
+	done := &submitted{journalRecord: journalRecord{Slice: p.digest, Results: results}, byCA: part.CA != nil}
 	if done.changed = !slices.Equal(done.Results, earlier); !done.changed {
 		return done, nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -203,9 +204,9 @@ func (s *Station) upload(ctx context.Context, id string) error {
 func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string) (stale bool, err error) {
 	lists, err := store.Collect(ctx, s.reader, store.Single[string], `SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
 	for _, earlier := range slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(lists, " ")))) {
-		var b ledger.BatchRecord
+		var b record.Batch
 		key, _ := ledger.ParseBatchID(earlier) // The station wrote it.
-		if _, err := ledger.RecordsOf(ctx, c).Into(ledger.RecordBatch, key[:], &b); err != nil {
+		if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, key[:], &b); err != nil {
 			return false, err
 		} else if len(b.BulkRevocations) > 0 {
 			return true, store.Transact(ctx, s.db, func(tx *store.Tx) error {

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // A history holds the indexes of all entries that made a version of a device's document.
@@ -46,11 +47,11 @@ func (x *index) deviceVersion(id ledger.Hash, includes func(*entry) bool) ([]uin
 
 // history returns the history of a device, or nil if there is no such device.
 func (x *index) history(id ledger.Hash) (*history, error) {
-	var record ledger.DeviceRecord
-	if found, err := x.get.Into(ledger.RecordDevice, id[:], &record); err != nil || !found {
+	var rec record.Device
+	if found, err := x.get.Into(record.KindDevice, id[:], &rec); err != nil || !found {
 		return nil, err
 	}
-	publication, err := ledger.ReadPublication(x.get, record.LogIndex)
+	publication, err := record.ReadPublication(x.get, rec.LogIndex)
 	if err != nil {
 		return nil, err
 	}
@@ -67,15 +68,15 @@ func (x *index) history(id ledger.Hash) (*history, error) {
 
 // addKey adds the entries of one key to a history. It returns the id of the key that this one replaced, or nil.
 func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
-	key, err := ledger.ReadKey(x.get, id)
+	key, err := record.ReadKey(x.get, id)
 	if err != nil {
 		return nil, err
 	}
 	if key == nil || len(key.Certificates) == 0 {
-		return nil, fmt.Errorf("%w: key %x has no certificate", ledger.ErrBadRecord, id)
+		return nil, fmt.Errorf("%w: key %x has no certificate", record.ErrBadRecord, id)
 	}
-	if err := key.ApplyBulkRevocations(func(target []byte) ([]ledger.BulkRevocationRecord, error) {
-		return ledger.BulkRevocationsOf(target, x.get.Into)
+	if err := key.ApplyBulkRevocations(func(target []byte) ([]record.BulkRevocation, error) {
+		return record.BulkRevocationsOf(target, x.get.Into)
 	}); err != nil {
 		return nil, err
 	}
@@ -105,10 +106,10 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 
 // changes finds the entries that changed the status of a publication.
 func (x *index) changes(publication uint64) (found []uint64, err error) {
-	for rec, err := range x.ledger.Records(x.ctx, ledger.RecordChange, ledger.PublicationKey(publication), nil) {
+	for rec, err := range x.ledger.Records(x.ctx, record.KindChange, record.PublicationKey(publication), nil) {
 		var change uint64
 		if err == nil {
-			_, change, err = ledger.ParseChangeKey(rec.Key)
+			_, change, err = record.ParseChangeKey(rec.Key)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("reading the changes of entry %d: %w", publication, err)

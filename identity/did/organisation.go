@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // deriveOrganisation derives an organisation's document. Admin, line and service keys are not in it, because no proof
@@ -141,9 +142,9 @@ func argsOf(body []byte) any {
 }
 
 // organisation returns the record of the organisation with this name, or nil.
-func (x *index) organisation(name string) (*ledger.OrgRecord, error) {
-	for rec, err := range x.ledger.Records(x.ctx, ledger.RecordOrg, nil, nil) {
-		var org ledger.OrgRecord
+func (x *index) organisation(name string) (*record.Org, error) {
+	for rec, err := range x.ledger.Records(x.ctx, record.KindOrg, nil, nil) {
+		var org record.Org
 		if err == nil {
 			err = ledger.Decode(rec.Value, &org)
 		}
@@ -163,8 +164,8 @@ func (x *index) sanction(name string, id ledger.OrgID) (found []uint64, err erro
 	if err != nil || org == nil || org.State == ledger.OrgActive {
 		return nil, err
 	}
-	for rec, err := range x.ledger.Records(x.ctx, ledger.RecordProposal, nil, nil) {
-		var p ledger.ProposalRecord
+	for rec, err := range x.ledger.Records(x.ctx, record.KindProposal, nil, nil) {
+		var p record.Proposal
 		if err == nil {
 			err = ledger.Decode(rec.Value, &p)
 		}

@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Ledger is the part of [ledger.Reader] that a resolver reads. The resolver trusts it.
+// Ledger is the part of [record.Reader] that a resolver reads. The resolver trusts it.
 type Ledger interface {
 	Head(ctx context.Context) (ledger.Head, error)
 	Entry(ctx context.Context, index uint64) ([]byte, error)
 	Receipt(ctx context.Context, index uint64) ([]byte, error)
 	Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error)
-	Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error]
+	Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error]
 }
 
 // resolve derives a document from a node's own ledger, in a state that is at least as new as head.
@@ -27,7 +28,7 @@ func resolve(ctx context.Context, l Ledger, head ledger.Head, u URL) (result *Re
 	}
 	// The reads are not one snapshot. If a block changes the subject between two of them, the derivation notices.
 	for range 3 {
-		x := &index{ctx: ctx, ledger: l, get: ledger.RecordsOf(ctx, l)}
+		x := &index{ctx: ctx, ledger: l, get: record.GetterOf(ctx, l)}
 		r := &resolution{URL: u, evidence: x, asOf: head.Time.UTC().Truncate(time.Second)}
 		if result, err = r.run(); err == nil {
 			result.Metadata.Proof = proofsOf(x.used)
@@ -51,7 +52,7 @@ func proofsOf(entries []*entry) (proofs []Proof) {
 type index struct {
 	ctx    context.Context
 	ledger Ledger
-	get    ledger.GetRecord
+	get    record.Getter
 	used   []*entry
 }
 

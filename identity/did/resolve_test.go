@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -186,7 +187,7 @@ func TestOrganisation(t *testing.T) {
 	registered := w.decide(ledger.OpOrganisation, ledger.Organisation{Name: "newcomer", LegalName: "Newcomer", Roles: ledger.RoleOperator,
 		AdminKeys: [][]byte{w.C.SPKI("newcomer/admin")}, AdminM: 1, Profiles: []uint64{}})
 	w.expect(org, did.Active, registered, "")
-	id := ledgertest.Registered(w.Records(t.Context(), ledger.RecordOrg, nil, nil), func(o *ledger.OrgRecord) string { return o.Name })["newcomer"]
+	id := ledgertest.Registered(w.Records(t.Context(), record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["newcomer"]
 	set := func(s ledger.OrgState) uint64 {
 		return w.decide(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: id, State: &s})
 	}

@@ -3,7 +3,7 @@ package did
 import (
 	"slices"
 
-	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -41,12 +41,12 @@ const maxWritesBack = 1000
 
 // writes finds the last write to a key that belongs to the requested version, and the write after it.
 func (x *index) writes(contract, key string, includes func(*entry) bool) ([]uint64, error) {
-	var record ledger.ValueRecord
-	if found, err := x.get.Into(ledger.RecordValue, ledger.ContractKey(contract, []byte(key)), &record); err != nil || !found {
+	var rec record.Value
+	if found, err := x.get.Into(record.KindValue, record.ContractKey(contract, []byte(key)), &rec); err != nil || !found {
 		return nil, err
 	}
 	var next []uint64
-	at := record.LogIndex
+	at := rec.LogIndex
 	for range maxWritesBack {
 		e, err := x.entry(at)
 		if err != nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-const ok = reason.Accepted
+var ok = reason.Accepted
 
 func TestEnrol(t *testing.T) {
 	w, bob := newWorld(t), newCard()

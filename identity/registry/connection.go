@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -31,14 +32,14 @@ const maxCached = 1024
 const hookName = "registry"
 
 // Hook returns the hook that makes a mirror keep the current values of some contracts. A record's key is a
-// [ledger.ContractKey], and its value is the log index of the write in 8 bytes, followed by the contract's value.
+// [record.ContractKey], and its value is the log index of the write in 8 bytes, followed by the contract's value.
 func Hook(contracts []string) mirror.Hook {
 	apply := func(tx *mirror.Tx, e *mirror.Entry) error {
 		w := e.Write
 		if w == nil || !slices.Contains(contracts, w.Contract) {
 			return nil
 		}
-		key := ledger.ContractKey(w.Contract, w.Key)
+		key := record.ContractKey(w.Contract, w.Key)
 		if len(w.Value) == 0 {
 			return tx.Delete(key)
 		}
@@ -113,7 +114,7 @@ func (c *Connection) get(contract, key string) (index uint64, value []byte, err 
 		return 0, nil, fmt.Errorf("the local copy of the ledger does not include contract %s", contract)
 	}
 	err = c.cfg.Mirror.Read(func(s *mirror.State) error {
-		stored, err := c.record(s, ledger.ContractKey(contract, []byte(key)))
+		stored, err := c.record(s, record.ContractKey(contract, []byte(key)))
 		if len(stored) > 8 {
 			index, value = binary.BigEndian.Uint64(stored), slices.Clone(stored[8:])
 		}

@@ -1,4 +1,4 @@
-// Package api serves a [ledger.Reader] and a [ledger.Submitter] over HTTP, and defines the JSON requests and responses.
+// Package api serves a [record.Reader] and a [ledger.Submitter] over HTTP, and defines the JSON requests and responses.
 // Clients use /v1/<channel>/. The log itself is at /log/<channel>/<n>/, as C2SP tlog-tiles. Package client is
 // the Go client.
 //
@@ -26,6 +26,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -33,7 +34,7 @@ import (
 // Config configures the handler of one channel.
 type Config struct {
 	Channel   string // the channel's name in paths
-	Reader    ledger.Reader
+	Reader    record.Reader
 	Submit    ledger.Submitter
 	Accuser   Accuser   // required; records evidence of contradicting signatures
 	Epochs    Epochs    // required
@@ -309,14 +310,14 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	kind := chi.URLParam(r, "kind")
 	prefix, err1 := hex.DecodeString(r.URL.Query().Get("prefix"))
 	after, err2 := hex.DecodeString(r.URL.Query().Get("after"))
-	if err1 != nil || err2 != nil || len(kind) != 1 || !ledger.RecordKind(kind[0]).Known() {
+	if err1 != nil || err2 != nil || len(kind) != 1 || !record.Kind(kind[0]).Known() {
 		return reason.New(reason.BadRequest, "kind must be the letter of a record kind; prefix and after must be hexadecimal")
 	}
 	if len(after) == 0 {
 		after = nil // start at the first record, whose key may be empty
 	}
 	out, size, placed := wire.Records{Records: []wire.Record{}}, 0, false
-	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordKind(kind[0]), prefix, after) {
+	for rec, err := range a.cfg.Reader.Records(r.Context(), record.Kind(kind[0]), prefix, after) {
 		if err == nil {
 			err = r.Context().Err()
 		}

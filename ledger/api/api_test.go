@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -145,8 +146,8 @@ func TestClientImplementsReader(t *testing.T) {
 	if err := s.oracle.Check(t.Context(), s.node); err != nil {
 		t.Error(err)
 	}
-	count := func(r ledger.Reader) (n int) {
-		for _, err := range r.Records(t.Context(), ledger.RecordCertID, nil, nil) {
+	count := func(r record.Reader) (n int) {
+		for _, err := range r.Records(t.Context(), record.KindCertID, nil, nil) {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -15,13 +15,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // slowTiles is a log whose bundles block until the test releases them.
 type slowTiles struct {
-	ledger.Reader
+	record.Reader
 	entered, leave chan struct{}
 }
 

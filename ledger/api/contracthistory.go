@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -40,7 +41,7 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 	if values.Has("key") {
 		err = a.keyHistory(r.Context(), out, c.Name, values.Get("key"), from, limit)
 	} else {
-		err = a.businessHistory(r.Context(), out, ledger.BusinessPrefix(c.Name, values.Get("business")), from, limit)
+		err = a.businessHistory(r.Context(), out, record.BusinessPrefix(c.Name, values.Get("business")), from, limit)
 	}
 	if err != nil {
 		return err
@@ -89,14 +90,14 @@ func (a *api) businessHistory(ctx context.Context, out *wire.ContractHistory, pr
 
 // indexedCalls returns the indexes of up to limit calls that are listed under a prefix, starting at from.
 func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limit int) (indexes []uint64, _ error) {
-	for record, err := range a.cfg.Reader.Records(ctx, ledger.RecordBusiness, prefix, ledger.CallKey(prefix, max(from, 1)-1)) {
+	for rec, err := range a.cfg.Reader.Records(ctx, record.KindBusiness, prefix, record.CallKey(prefix, max(from, 1)-1)) {
 		if err != nil {
 			return nil, err
 		}
-		if len(record.Key) != len(prefix)+8 {
-			return nil, ledger.ErrBadRecord
+		if len(rec.Key) != len(prefix)+8 {
+			return nil, record.ErrBadRecord
 		}
-		if indexes = append(indexes, binary.BigEndian.Uint64(record.Key[len(prefix):])); len(indexes) == limit {
+		if indexes = append(indexes, binary.BigEndian.Uint64(rec.Key[len(prefix):])); len(indexes) == limit {
 			break
 		}
 	}
@@ -169,7 +170,7 @@ func (a *api) awaitEvents(ctx context.Context, f *feed, name string, from uint64
 		if err != nil {
 			return nil, err
 		}
-		indexes, err := a.indexedCalls(ctx, ledger.EventsPrefix(name), from, defaultPage)
+		indexes, err := a.indexedCalls(ctx, record.EventsPrefix(name), from, defaultPage)
 		if err != nil {
 			return nil, err
 		}

@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // object is a JSON object of an OpenAPI description.
@@ -21,7 +21,7 @@ func (a *api) contractOpenAPI(w http.ResponseWriter, r *http.Request) error {
 }
 
 // contractDescription returns the OpenAPI 3.1 description of one contract's routes.
-func contractDescription(channel string, c *ledger.ContractRecord, d *contract.Declaration) object {
+func contractDescription(channel string, c *record.Contract, d *contract.Declaration) object {
 	text, integer, anything := object{"type": "string"}, object{"type": "integer"}, object{}
 	entries := object{"type": "array", "items": object{"type": "object"}}
 	key, from := urlParameter("key", text, true), urlParameter("from", integer, false)

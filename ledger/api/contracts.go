@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -49,16 +50,16 @@ func (a *api) contractRoutes(r routes) {
 	r.get("/contracts/{contract}/events", a.contractEvents, reading...)
 }
 
-func describeContract(c *ledger.ContractRecord) wire.Contract {
+func describeContract(c *record.Contract) wire.Contract {
 	return wire.Contract{Deployment: *wire.DescribeDeployment(&c.Deploy), Code: hex.EncodeToString(c.Code[:]), LogIndex: c.LogIndex}
 }
 
 func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
 	out := wire.ContractList{Contracts: []wire.Contract{}}
-	for record, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordContract, nil, nil) {
-		var c ledger.ContractRecord
+	for rec, err := range a.cfg.Reader.Records(r.Context(), record.KindContract, nil, nil) {
+		var c record.Contract
 		if err == nil {
-			err = ledger.Decode(record.Value, &c)
+			err = ledger.Decode(rec.Value, &c)
 		}
 		if err != nil {
 			return fmt.Errorf("listing contracts: %w", err)
@@ -69,9 +70,9 @@ func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
 }
 
 // deployed returns the record of the contract that a request names.
-func (a *api) deployed(r *http.Request) (*ledger.ContractRecord, error) {
+func (a *api) deployed(r *http.Request) (*record.Contract, error) {
 	name := chi.URLParam(r, "contract")
-	c, err := ledger.ReadContract(ledger.RecordsOf(r.Context(), a.cfg.Reader), name)
+	c, err := record.ReadContract(record.GetterOf(r.Context(), a.cfg.Reader), name)
 	if err == nil && c == nil {
 		err = reason.New(reason.UnknownContract, "%.40q", name)
 	}
@@ -79,7 +80,7 @@ func (a *api) deployed(r *http.Request) (*ledger.ContractRecord, error) {
 }
 
 // declared returns the record and the declaration of the contract that a request names.
-func (a *api) declared(r *http.Request) (*ledger.ContractRecord, *contract.Declaration, error) {
+func (a *api) declared(r *http.Request) (*record.Contract, *contract.Declaration, error) {
 	c, err := a.deployed(r)
 	if err != nil {
 		return nil, nil, err
@@ -93,7 +94,7 @@ func (a *api) showContract(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	source, err := ledger.ReadSource(ledger.RecordsOf(r.Context(), a.cfg.Reader), c.Parts)
+	source, err := record.ReadSource(record.GetterOf(r.Context(), a.cfg.Reader), c.Parts)
 	if err != nil {
 		return err
 	}
@@ -207,8 +208,8 @@ func pageLimit(values url.Values, name string) (int, error) {
 
 // currentWrite returns the index of the last write to a key.
 func (a *api) currentWrite(ctx context.Context, name, key string) (uint64, error) {
-	var v ledger.ValueRecord
-	found, err := ledger.RecordsOf(ctx, a.cfg.Reader).Into(ledger.RecordValue, ledger.ContractKey(name, []byte(key)), &v)
+	var v record.Value
+	found, err := record.GetterOf(ctx, a.cfg.Reader).Into(record.KindValue, record.ContractKey(name, []byte(key)), &v)
 	if err == nil && !found {
 		err = reason.New(reason.NotFound, "%s has no key %.128q", name, key)
 	}
@@ -237,7 +238,7 @@ func (a *api) value(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		if entry.Write == nil {
-			return ledger.ErrBadRecord
+			return record.ErrBadRecord
 		}
 		return writeJSON(w, wire.Value{Write: *entry.Write, LogIndex: index, Receipt: entry.Receipt, StatusProof: string(status.Proof)})
 	}

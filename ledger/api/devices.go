@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -41,13 +42,13 @@ func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
 // deviceProver collects the proofs of one answer, and bounds their size.
 type deviceProver struct {
 	ctx    context.Context
-	reader ledger.Reader
+	reader record.Reader
 	size   responseSize
 }
 
 func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
 	out := wire.DeviceState{Certificates: []wire.ProvedEntry{}}
-	k, err := keyOrDevice(ledger.RecordsOf(x.ctx, x.reader), id)
+	k, err := keyOrDevice(record.GetterOf(x.ctx, x.reader), id)
 	if err != nil || k == nil {
 		return out, err
 	}
@@ -71,21 +72,21 @@ func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
 
 // keyOrDevice returns the key record with an id, the current one of the device with that hash, or the unproven one that
 // lists the certificate with that hash. It returns nil if there is none.
-func keyOrDevice(get ledger.GetRecord, id ledger.Hash) (*ledger.KeyRecord, error) {
-	if k, err := ledger.ReadKey(get, id); k != nil || err != nil {
+func keyOrDevice(get record.Getter, id ledger.Hash) (*record.Key, error) {
+	if k, err := record.ReadKey(get, id); k != nil || err != nil {
 		return k, err
 	}
-	var d ledger.DeviceRecord
-	if found, err := get.Into(ledger.RecordDevice, id[:], &d); err != nil {
+	var d record.Device
+	if found, err := get.Into(record.KindDevice, id[:], &d); err != nil {
 		return nil, err
 	} else if !found {
-		return ledger.ReadUnprovenKeyOf(get, id)
+		return record.ReadUnprovenKeyOf(get, id)
 	}
-	p, err := ledger.ReadPublication(get, d.LogIndex)
+	p, err := record.ReadPublication(get, d.LogIndex)
 	if err != nil {
 		return nil, err
 	}
-	return ledger.ReadKey(get, p.Key)
+	return record.ReadKey(get, p.Key)
 }
 
 func (x *deviceProver) entry(index uint64, withStatus bool) (*wire.ProvedEntry, error) {
@@ -112,7 +113,7 @@ func (x *deviceProver) entry(index uint64, withStatus bool) (*wire.ProvedEntry, 
 // operatorCertificates returns the operator certificates in a device's record, with their receipts and status
 // histories.
 func (x explainer) operatorCertificates(key ledger.Hash) ([]wire.CertificateHistory, error) {
-	k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), key)
+	k, err := record.ReadKey(record.GetterOf(x.ctx, x.reader), key)
 	if err != nil || k == nil {
 		return nil, err
 	}
@@ -132,21 +133,21 @@ func (x explainer) operatorCertificates(key ledger.Hash) ([]wire.CertificateHist
 
 // findOperator looks for an operator certificate by its SHA-256. If there is one, it adds its device's lifecycle to the
 // explanation and returns its status.
-func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*ledger.CertificateInfo, error) {
-	get := ledger.RecordsOf(x.ctx, x.reader)
-	index, found, err := ledger.FindOperatorCertificate(get, der)
+func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*record.CertificateInfo, error) {
+	get := record.GetterOf(x.ctx, x.reader)
+	index, found, err := record.FindOperatorCertificate(get, der)
 	if err != nil || !found {
 		return nil, err
 	}
-	c, err := ledger.ReadOperatorCertificate(get, index, get.BulkRevocations)
+	c, err := record.ReadOperatorCertificate(get, index, get.BulkRevocations)
 	if err != nil || c == nil {
 		return nil, err
 	}
-	identity, err := ledger.ReadKey(get, c.Key)
+	identity, err := record.ReadKey(get, c.Key)
 	if err != nil {
 		return nil, err
 	}
 	out.Blocklisted = out.Blocklisted || identity != nil && identity.Blocklisted
 	out.Lifecycle, out.MoreLifecycle, err = x.lifecycle(c.Device)
-	return &ledger.CertificateInfo{LogIndex: index, DER: der, EntryStatus: c.EntryStatus}, err
+	return &record.CertificateInfo{LogIndex: index, DER: der, EntryStatus: c.EntryStatus}, err
 }

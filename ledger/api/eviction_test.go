@@ -17,9 +17,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -68,7 +68,7 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 }
 
 // noReceipts is a ledger that never returns a receipt.
-type noReceipts struct{ ledger.Reader }
+type noReceipts struct{ record.Reader }
 
 func (noReceipts) Receipt(ctx context.Context, _ uint64) ([]byte, error) {
 	<-ctx.Done()

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -88,7 +89,7 @@ func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error 
 // explainer reads log entries and their proofs for one request.
 type explainer struct {
 	ctx    context.Context
-	reader ledger.Reader
+	reader record.Reader
 }
 
 func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Explanation, error) {
@@ -99,7 +100,7 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Expl
 	sum := ledger.Sum(der)
 	out := &wire.Explanation{Certificate: hex.EncodeToString(sum[:]), AsOf: h.Time, Size: h.Size, Grants: []wire.Proved{}, Siblings: []uint64{}, Lifecycle: []wire.Proved{},
 		Refusals: []wire.Refused{}, Course: wire.Course{Changes: []wire.Proved{}, Status: ledger.NoStatus.String()}}
-	var info *ledger.CertificateInfo
+	var info *record.CertificateInfo
 	cert, parseErr := profile.Read(der)
 	if parseErr == nil { // an unparsable certificate is never published, but may have rejections
 		if info, err = x.find(out, cert, sum); err != nil {
@@ -133,11 +134,11 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Expl
 
 // find looks a certificate up, and adds the details of its key and device to out. It returns nil if the certificate is
 // not published.
-func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum ledger.Hash) (info *ledger.CertificateInfo, err error) {
+func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum ledger.Hash) (info *record.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
-	get := ledger.RecordsOf(x.ctx, x.reader)
-	unproven, err := ledger.ReadUnprovenKey(get, key)
+	get := record.GetterOf(x.ctx, x.reader)
+	unproven, err := record.ReadUnprovenKey(get, key)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum le
 	if info, err := x.findOperator(out, sum); info != nil || err != nil {
 		return info, err
 	}
-	k, err := ledger.ReadKeyOf(get, ledger.CertificateName{Key: key, Certificate: sum})
+	k, err := record.ReadKeyOf(get, ledger.CertificateName{Key: key, Certificate: sum})
 	if err != nil || k == nil {
 		return nil, err
 	}
@@ -167,8 +168,8 @@ func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum le
 }
 
 // bulkRevocations returns the bulk revocations of the target with the given id.
-func (x explainer) bulkRevocations(target []byte) ([]ledger.BulkRevocationRecord, error) {
-	return ledger.BulkRevocationsOf(target, ledger.RecordsOf(x.ctx, x.reader).Into)
+func (x explainer) bulkRevocations(target []byte) ([]record.BulkRevocation, error) {
+	return record.BulkRevocationsOf(target, record.GetterOf(x.ctx, x.reader).Into)
 }
 
 // bulkRevokedBy returns the log indexes of the bulk revocations that cover a publication.
@@ -195,7 +196,7 @@ func (x explainer) bulkRevokedBy(p *wire.Publication, index uint64) (out []uint6
 }
 
 // published adds a publication, its registrations and its status history to out.
-func (x explainer) published(out *wire.Explanation, info *ledger.CertificateInfo, before uint64) error {
+func (x explainer) published(out *wire.Explanation, info *record.CertificateInfo, before uint64) error {
 	p, err := x.prove(info.LogIndex)
 	if err != nil {
 		return err
@@ -214,9 +215,9 @@ func (x explainer) published(out *wire.Explanation, info *ledger.CertificateInfo
 // statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
 // publication, the changes include the bulk revocations that cover it.
 func (x explainer) statusHistory(index, before uint64, most int, pub *wire.Publication) (out wire.Course, err error) {
-	after := ledger.ChangeKey(index, before)
-	indexes, more, err := x.newest(ledger.RecordChange, after[:8], after, most, func(key []byte) (uint64, error) {
-		_, change, err := ledger.ParseChangeKey(key)
+	after := record.ChangeKey(index, before)
+	indexes, more, err := x.newest(record.KindChange, after[:8], after, most, func(key []byte) (uint64, error) {
+		_, change, err := record.ParseChangeKey(key)
 		return change, err
 	})
 	if err != nil {
@@ -244,8 +245,8 @@ func (x explainer) statusHistory(index, before uint64, most int, pub *wire.Publi
 
 // lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.
 func (x explainer) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error) {
-	indexes, more, err := x.newest(ledger.RecordLifecycle, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
-		_, index, err := ledger.ParseLifecycleKey(key)
+	indexes, more, err := x.newest(record.KindLifecycle, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
+		_, index, err := record.ParseLifecycleKey(key)
 		return index, err
 	})
 	if err != nil {
@@ -257,7 +258,7 @@ func (x explainer) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error) {
 
 // newest reads up to most log indexes from records that sort newest first. It returns them oldest first, and reports
 // whether there are more.
-func (x explainer) newest(kind ledger.RecordKind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (indexes []uint64, more bool, err error) {
+func (x explainer) newest(kind record.Kind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (indexes []uint64, more bool, err error) {
 	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
 		if err != nil {
 			return nil, false, err
@@ -290,28 +291,28 @@ func (x explainer) proveAll(indexes []uint64) ([]wire.Proved, error) {
 
 // grants adds the entries that registered a publication's owner, line key or CA, and namespaces to out.
 func (x explainer) grants(out *wire.Explanation, p *wire.Publication) error {
-	var org ledger.OrgRecord
-	var key ledger.RegisteredKey
-	var ca ledger.CARecord
+	var org record.Org
+	var key record.RegisteredKey
+	var ca record.CA
 	type grant struct {
-		kind               ledger.RecordKind
+		kind               record.Kind
 		id                 string
 		into               any
 		logIndex, decision *uint64 // the registration or proposal, and the deciding vote
 	}
-	all := []grant{{ledger.RecordOrg, p.Owner, &org, &org.LogIndex, &org.Decision}}
+	all := []grant{{record.KindOrg, p.Owner, &org, &org.LogIndex, &org.Decision}}
 	switch {
 	case p.CA != "":
-		all = append(all, grant{ledger.RecordCA, p.CA, &ca, &ca.LogIndex, new(uint64)})
+		all = append(all, grant{record.KindCA, p.CA, &ca, &ca.LogIndex, new(uint64)})
 	case p.Endorser != "": // otherwise the owner's admins endorsed it
-		all = append(all, grant{ledger.RecordRegistry, p.Endorser, &key, &key.LogIndex, &key.Decision})
+		all = append(all, grant{record.KindRegistry, p.Endorser, &key, &key.LogIndex, &key.Decision})
 	}
 	if p.ServiceKey != "" {
-		all = append(all, grant{ledger.RecordRegistry, p.ServiceKey, &key, &key.LogIndex, &key.Decision})
+		all = append(all, grant{record.KindRegistry, p.ServiceKey, &key, &key.LogIndex, &key.Decision})
 	}
 	for _, id := range p.Namespaces {
-		n := new(ledger.NamespaceRecord)
-		all = append(all, grant{ledger.RecordNamespace, id, n, &n.LogIndex, &n.Decision})
+		n := new(record.GrantedNamespace)
+		all = append(all, grant{record.KindNamespace, id, n, &n.LogIndex, &n.Decision})
 	}
 	listed := map[uint64]bool{} // one proposal may have granted several of them
 	for _, g := range all {
@@ -319,7 +320,7 @@ func (x explainer) grants(out *wire.Explanation, p *wire.Publication) error {
 		if err != nil {
 			return err
 		}
-		found, err := ledger.RecordsOf(x.ctx, x.reader).Into(g.kind, id, g.into)
+		found, err := record.GetterOf(x.ctx, x.reader).Into(g.kind, id, g.into)
 		if err != nil {
 			return err
 		}

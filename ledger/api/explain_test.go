@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -91,7 +92,7 @@ func TestExplain(t *testing.T) {
 
 // pendingNode is a node with a pending revocation of one entry.
 type pendingNode struct {
-	ledger.Reader
+	record.Reader
 	logIndex uint64
 }
 
@@ -140,7 +141,7 @@ func TestExpectDependsOnTime(t *testing.T) {
 		{ledger.Suspended, 0, 11 * time.Minute, reason.Stale},
 		{ledger.Revoked, 0, 11 * time.Minute, reason.RevokedCertificate},
 	} {
-		info := &ledger.CertificateInfo{EntryStatus: ledger.EntryStatus{Status: c.status}}
+		info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: c.status}}
 		if got := wire.Expect(info, cert, false, from.Add(c.asOf), from.Add(c.now)); got.Verdict.Code != c.want {
 			t.Errorf("%v as of %v, at %v: %v, want %v", c.status, c.asOf, c.now, got.Verdict.Reason, c.want)
 		}
@@ -358,12 +359,12 @@ func TestRefusedRekeysAreBounded(t *testing.T) {
 		_, last = l.refusedRekeys(300)
 	}
 	n, newest := 0, uint64(0)
-	for rec, err := range l.node.Records(t.Context(), ledger.RecordRekey, nil, nil) {
+	for rec, err := range l.node.Records(t.Context(), record.KindRekey, nil, nil) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		n++
-		if newest, _, err = ledger.ParseRekeyKey(rec.Key); err != nil {
+		if newest, _, err = record.ParseRekeyKey(rec.Key); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -394,7 +395,7 @@ func TestStoppingEndsStreams(t *testing.T) {
 
 // countingReader is a Reader that counts the bundles that it reads, and fails while broken is set.
 type countingReader struct {
-	ledger.Reader
+	record.Reader
 	mu      sync.Mutex
 	bundles int
 	broken  bool

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -37,23 +38,23 @@ func (a *api) history(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, out)
 }
 
-func readHistory(ctx context.Context, reader ledger.Reader, device ledger.Hash) (*wire.History, error) {
+func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) (*wire.History, error) {
 	x := explainer{ctx, reader}
 	h, err := reader.Head(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := &wire.History{Device: hex.EncodeToString(device[:]), AsOf: h.Time, Size: h.Size, Certificates: []wire.CertificateHistory{}, Activations: []wire.ActivationHistory{}}
-	get := ledger.RecordsOf(ctx, reader)
-	var d ledger.DeviceRecord
-	found, err := get.Into(ledger.RecordDevice, device[:], &d)
+	get := record.GetterOf(ctx, reader)
+	var d record.Device
+	found, err := get.Into(record.KindDevice, device[:], &d)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
 		return nil, ledger.ErrNotFound
 	}
-	newest, err := ledger.ReadPublication(get, d.LogIndex)
+	newest, err := record.ReadPublication(get, d.LogIndex)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func (x explainer) certificates(out *wire.History, key ledger.Hash) (indexes []u
 		}
 	}
 	for _, id := range keys {
-		k, err := ledger.ReadKey(ledger.RecordsOf(x.ctx, x.reader), id)
+		k, err := record.ReadKey(record.GetterOf(x.ctx, x.reader), id)
 		if err != nil {
 			return nil, owner, err
 		}
@@ -145,8 +146,8 @@ func (x explainer) organisations(out *wire.History, owner ledger.OrgID) error {
 		if err != nil {
 			return err
 		}
-		var org ledger.OrgRecord
-		found, err := ledger.RecordsOf(x.ctx, x.reader).Into(ledger.RecordOrg, id, &org)
+		var org record.Org
+		found, err := record.GetterOf(x.ctx, x.reader).Into(record.KindOrg, id, &org)
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -34,8 +35,8 @@ func newLifecycleNode(t *testing.T) *lifecycleNode {
 		t.Fatal(err)
 	}
 	l := &lifecycleNode{testNode: serveOf(t, c, 0), t: t, orgs: map[string]ledger.OrgID{}}
-	for rec, err := range l.node.Records(t.Context(), ledger.RecordOrg, nil, nil) {
-		var o ledger.OrgRecord
+	for rec, err := range l.node.Records(t.Context(), record.KindOrg, nil, nil) {
+		var o record.Org
 		if err != nil || ledger.Decode(rec.Value, &o) != nil {
 			t.Fatal(err)
 		}

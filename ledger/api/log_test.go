@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/client"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -198,4 +198,4 @@ func refused(err error) bool {
 	return code == reason.AnswerNotTrusted
 }
 
-var _ ledger.Reader = (*nodetest.LaterLog)(nil)
+var _ record.Reader = (*nodetest.LaterLog)(nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -119,8 +120,8 @@ func (a *api) wait(w http.ResponseWriter, r *http.Request, until func(context.Co
 
 // findIndex returns the log index of a certificate, or nil if it is not published.
 func (a *api) findIndex(ctx context.Context, n ledger.CertificateName) (*uint64, error) {
-	get := ledger.RecordsOf(ctx, a.cfg.Reader)
-	k, err := ledger.ReadKeyOf(get, n)
+	get := record.GetterOf(ctx, a.cfg.Reader)
+	k, err := record.ReadKeyOf(get, n)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +130,7 @@ func (a *api) findIndex(ctx context.Context, n ledger.CertificateName) (*uint64,
 			return &c.LogIndex, nil
 		}
 	}
-	index, found, err := ledger.FindOperatorCertificate(get, n.Certificate)
+	index, found, err := record.FindOperatorCertificate(get, n.Certificate)
 	if err != nil || !found {
 		return nil, err
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -134,7 +135,7 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 	}
 	c.WaitForSameHeight(t.Context())
 	asked := map[string]int{}
-	serve := func(label, as, key string, reader ledger.Reader) string {
+	serve := func(label, as, key string, reader record.Reader) string {
 		n := c.Node("ca-a")
 		if reader == nil {
 			reader = n
@@ -231,10 +232,10 @@ func hanging(t *testing.T, as string) (url string, answers func()) {
 }
 
 // denyingNode is a node that reports every certificate as absent.
-type denyingNode struct{ ledger.Reader }
+type denyingNode struct{ record.Reader }
 
-func (denyingNode) Records(context.Context, ledger.RecordKind, []byte, []byte) iter.Seq2[ledger.Record, error] {
-	return func(func(ledger.Record, error) bool) {}
+func (denyingNode) Records(context.Context, record.Kind, []byte, []byte) iter.Seq2[record.Record, error] {
+	return func(func(record.Record, error) bool) {}
 }
 
 func TestLookupRefusals(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -112,7 +113,7 @@ func newRevokedSite(t *testing.T) *revokedSite {
 
 // serve starts a member's node that signs with the named key, and returns its URL.
 func (s *revokedSite) serve(as, key string, n interface {
-	ledger.Reader
+	record.Reader
 	api.Epochs
 	api.Settler
 }) string {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
@@ -39,7 +40,7 @@ type page struct {
 
 // pages builds pages and caches the newest ones. It is safe for concurrent use.
 type pages struct {
-	reader   ledger.Reader
+	reader   record.Reader
 	building chan struct{}
 
 	mu   sync.Mutex
@@ -47,7 +48,7 @@ type pages struct {
 	age  []pageKey // the keys of kept, oldest first
 }
 
-func newPages(r ledger.Reader) *pages {
+func newPages(r record.Reader) *pages {
 	return &pages{reader: r, building: make(chan struct{}, maxBuilders), kept: map[pageKey]*page{}}
 }
 
@@ -140,7 +141,7 @@ func encodeEvent(index uint64, entry []byte, bare bool) ([]byte, error) {
 // tileReader reads a Reader's tiles for proofs.
 type tileReader struct {
 	ctx    context.Context
-	reader ledger.Reader
+	reader record.Reader
 }
 
 func (r tileReader) ReadTile(t tlog.Tile) ([]byte, error) { return r.reader.Tile(r.ctx, t) }

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// PostQuantum provides the proofs for post-quantum trust policies. The [ledger.Reader], [Epochs] and [Settler] of the
+// PostQuantum provides the proofs for post-quantum trust policies. The [record.Reader], [Epochs] and [Settler] of the
 // same [Config] must honour [ledger.WithPostQuantum].
 type PostQuantum interface {
 	// AwaitPostQuantum waits briefly until post-quantum reads see everything that is final now.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -31,7 +32,7 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 	}
 	out := wire.Proposals{AsOf: h.Time, Proposals: []wire.ProposalTitle{}}
 	// Only members make proposals, so there are few and a scan from the start is cheap.
-	for rec, err := range a.cfg.Reader.Records(r.Context(), ledger.RecordProposal, nil, nil) {
+	for rec, err := range a.cfg.Reader.Records(r.Context(), record.KindProposal, nil, nil) {
 		if err != nil {
 			return err
 		}
@@ -39,7 +40,7 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 		if index >= before {
 			break
 		}
-		var p ledger.ProposalRecord
+		var p record.Proposal
 		if err := ledger.Decode(rec.Value, &p); err != nil {
 			return fmt.Errorf("reading proposal %d: %w", index, err)
 		}
@@ -76,8 +77,8 @@ func (x explainer) proposal(index uint64) (*wire.ProposalPage, error) {
 	if err != nil {
 		return nil, err
 	}
-	var rec ledger.ProposalRecord
-	found, err := ledger.RecordsOf(x.ctx, x.reader).Into(ledger.RecordProposal, binary.BigEndian.AppendUint64(nil, index), &rec)
+	var rec record.Proposal
+	found, err := record.GetterOf(x.ctx, x.reader).Into(record.KindProposal, binary.BigEndian.AppendUint64(nil, index), &rec)
 	if err != nil {
 		return nil, err
 	}

@@ -8,17 +8,17 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // largeRecords has a few large records. The one with the key 0 can be requested alone.
-type largeRecords struct{ ledger.Reader }
+type largeRecords struct{ record.Reader }
 
-func (largeRecords) Records(_ context.Context, _ ledger.RecordKind, prefix, _ []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+func (largeRecords) Records(_ context.Context, _ record.Kind, prefix, _ []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		for i := range byte(100) {
-			if !yield(ledger.Record{Key: []byte{i}, Value: make([]byte, 16<<10)}, nil) || len(prefix) > 0 {
+			if !yield(record.Record{Key: []byte{i}, Value: make([]byte, 16<<10)}, nil) || len(prefix) > 0 {
 				return
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -75,11 +76,11 @@ func (x explainer) refusals(out *wire.Explanation, der []byte, cert *profile.Cer
 // attempts returns the newest rejections of a publication.
 func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
 	body := ledger.Sum(ledger.EncodeBody(ledger.OpPublish, p))
-	for rec, err := range x.reader.Records(x.ctx, ledger.RecordRefusal, body[:], nil) {
+	for rec, err := range x.reader.Records(x.ctx, record.KindRefusal, body[:], nil) {
 		if err != nil {
 			return nil, err
 		}
-		_, tx, position, err := ledger.ParseRefusalKey(rec.Key)
+		_, tx, position, err := record.ParseRefusalKey(rec.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -93,11 +94,11 @@ func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
 
 // rekeys returns the rejected rekeys to or from a certificate that this node still has.
 func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attempt, err error) {
-	for rec, err := range x.reader.Records(x.ctx, ledger.RecordRekey, nil, nil) {
+	for rec, err := range x.reader.Records(x.ctx, record.KindRekey, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		tx, position, err := ledger.ParseRekeyKey(rec.Key)
+		tx, position, err := record.ParseRekeyKey(rec.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -115,13 +116,13 @@ func (x explainer) issuers(cert *profile.Certificate) ([]*ledger.Hash, error) {
 	if cert == nil || !cert.Issued() {
 		return out, nil
 	}
-	for rec, err := range x.reader.Records(x.ctx, ledger.RecordCA, nil, nil) {
+	for rec, err := range x.reader.Records(x.ctx, record.KindCA, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var ca ledger.CARecord
+		var ca record.CA
 		if err := ledger.Decode(rec.Value, &ca); err != nil || len(rec.Key) != len(ledger.Hash{}) {
-			return nil, fmt.Errorf("the record of CA %x: %w", rec.Key, errors.Join(err, ledger.ErrBadRecord))
+			return nil, fmt.Errorf("the record of CA %x: %w", rec.Key, errors.Join(err, record.ErrBadRecord))
 		}
 		if id := ledger.Hash(rec.Key); bytes.Equal(ca.Name, cert.Issuer) {
 			out = append(out, &id)

@@ -11,7 +11,7 @@ import (
 )
 
 // Epochs provides a node's newest epoch and a consistent snapshot of all statuses at that epoch. Separate calls to a
-// [ledger.Reader] may each see a different height.
+// [record.Reader] may each see a different height.
 type Epochs interface {
 	// Epoch returns the receipt of the newest epoch entry, under the checkpoint that ends with that entry.
 	Epoch(ctx context.Context) ([]byte, error)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 )
 
@@ -96,7 +97,7 @@ func (m *simMember) writeIndex(fs vfs.FS, note []byte) error {
 	}
 	b := db.NewBatch()
 	for k, v := range d.store.All() {
-		if m.w.bug == corruptIndex && k[0] == byte(ledger.RecordChannel) {
+		if m.w.bug == corruptIndex && k[0] == byte(record.KindChannel) {
 			v = append(bytes.Clone(v), 0)
 		}
 		if err := b.Set([]byte(k), v, nil); err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -115,10 +116,10 @@ func (t *recoverySim) blockOn(o *simOrderer, c *recoveryMember, on *ledger.Block
 	if h.Log != c.m.Log() {
 		return nil
 	}
-	return t.newBlock(c, nil, ledger.ChannelRecord{Channel: t.c.Channel, Log: h.Log, Height: h.Height, Header: on.Hash, Time: h.Time}, view)
+	return t.newBlock(c, nil, record.Channel{Channel: t.c.Channel, Log: h.Log, Height: h.Height, Header: on.Hash, Time: h.Time}, view)
 }
 
-func (t *recoverySim) newBlock(c *recoveryMember, opening *ledger.SignedOpening, on ledger.ChannelRecord, view uint64) *ledger.Block {
+func (t *recoverySim) newBlock(c *recoveryMember, opening *ledger.SignedOpening, on record.Channel, view uint64) *ledger.Block {
 	tx := t.txs[t.next%len(t.txs)] // a reused transaction is a replay, but its block is still valid
 	t.next++
 	txs, key := [][]byte{tx}, name(c.id)+"/block"

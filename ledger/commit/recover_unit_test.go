@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -165,7 +166,7 @@ func TestNoVoteForUnknownProposer(t *testing.T) {
 func TestInvalidBlockBetweenValidOnes(t *testing.T) {
 	w, a := startOne(t)
 	b := w.newBlock(a, nil, a.m.Head().Channel(), 1)
-	on := ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1}
+	on := record.Channel{Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1}
 	good := w.newBlock(w.members[1], nil, on, 2)
 	w.now = good.Header.Time
 	h := *good.Header
@@ -212,7 +213,7 @@ func TestQueuedBlocksAreBounded(t *testing.T) {
 	w.now = good.Header.Time
 	a.feed(t, commit.Deliver{Block: good, Index: 1})
 	junk := func(view, height uint64) *ledger.Block {
-		on := ledger.ChannelRecord{Channel: w.c.Channel, Height: height - 1, Header: ledger.Hash{1}, Time: good.Header.Time}
+		on := record.Channel{Channel: w.c.Channel, Height: height - 1, Header: ledger.Hash{1}, Time: good.Header.Time}
 		return w.newBlock(w.members[1], nil, on, view)
 	}
 	far := junk(1, 1<<60)
@@ -430,7 +431,7 @@ func TestOpensAndSigns(t *testing.T) {
 	above := w.newBlock(a, nil, a.m.Head().Channel(), 1)
 	w.now = above.Header.Time
 	a.feed(t, commit.Deliver{Block: above, Index: 2})
-	on := ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: b.Hash}
+	on := record.Channel{Channel: w.c.Channel, Height: 1, Header: b.Hash}
 	o := w.c.Opening(on, 1)
 	d, err := o.Decode()
 	if err != nil {
@@ -485,7 +486,7 @@ func TestOpeningAtMissingBlock(t *testing.T) {
 	theirs := w.newBlock(a, nil, a.m.Head().Channel(), 2)
 	w.now = theirs.Header.Time
 	a.feed(t, commit.Deliver{Block: mine, Index: 1})
-	o := w.c.Opening(ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: theirs.Hash}, 1)
+	o := w.c.Opening(record.Channel{Channel: w.c.Channel, Height: 1, Header: theirs.Hash}, 1)
 	d, err := o.Decode()
 	if err != nil {
 		t.Fatal(err)
@@ -520,7 +521,7 @@ func TestLeavesSkippedLog(t *testing.T) {
 	genesis := a.m.Head().Channel()
 	b := w.newBlock(a, nil, genesis, 1)
 	w.now = b.Header.Time
-	opens := func(on ledger.ChannelRecord, log uint64) commit.Opening {
+	opens := func(on record.Channel, log uint64) commit.Opening {
 		o := w.c.Opening(on, log)
 		d, err := o.Decode()
 		if err != nil {
@@ -540,7 +541,7 @@ func TestLeavesSkippedLog(t *testing.T) {
 	if a.m.Log() != 1 {
 		t.Fatalf("log %d", a.m.Log())
 	}
-	out := a.feed(t, opens(ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: b.Hash}, 2))
+	out := a.feed(t, opens(record.Channel{Channel: w.c.Channel, Height: 1, Header: b.Hash}, 2))
 	if s, n := first[commit.FetchBlock](out); n == 0 || s.Header != b.Hash {
 		t.Fatal("the member did not request the start block")
 	}
@@ -566,7 +567,7 @@ func TestVotesForMissingBlockDoNotCertify(t *testing.T) {
 	w, a := startOne(t)
 	genesis := a.m.Head().Channel()
 	b := w.newBlock(a, nil, genesis, 1)
-	above := w.newBlock(a, nil, ledger.ChannelRecord{Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1}, 1)
+	above := w.newBlock(a, nil, record.Channel{Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1}, 1)
 	w.now = above.Header.Time
 	for _, i := range []int{1, 2, 3} {
 		a.feed(t, w.voteOf(i, above))
@@ -648,7 +649,7 @@ func TestUnverifiableOpeningIsIgnored(t *testing.T) {
 }
 
 // openingVote returns a member's vote for an opening that starts at on.
-func (t *recoverySim) openingVote(member int, o *ledger.SignedOpening, on ledger.ChannelRecord) commit.Vote {
+func (t *recoverySim) openingVote(member int, o *ledger.SignedOpening, on record.Channel) commit.Vote {
 	hash := o.Hash()
 	d, err := o.Decode()
 	if err != nil {

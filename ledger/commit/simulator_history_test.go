@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
@@ -40,7 +41,7 @@ type history struct {
 	sequence  []*ledger.Block         // as delivered, with duplicates and invalid blocks
 	at        []int                   // by height: the block's first position in sequence
 	effective map[*ledger.Parsed]bool // the first transactions of the blocks that take effect
-	channel   []ledger.ChannelRecord  // by height
+	channel   []record.Channel        // by height
 	cps       []tlog.Checkpoint       // by height
 	roots     map[uint64]ledger.Hash  // by size
 	disks     [][]disk                // by height and member: the disk when that height is final and signed

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -346,7 +347,7 @@ func (m *simMember) finalise(o commit.Finalise, c crashPoint) {
 	for i, p := range o.Blocks {
 		writes := p.State.Writes()
 		if w.bug == loseRecord && i == 0 && len(p.Results) > 0 {
-			writes = without(writes, ledger.RecordTx)
+			writes = without(writes, record.KindTx)
 		}
 		m.disk.store.Put(writes)
 		for _, l := range p.Entries {
@@ -369,7 +370,7 @@ func (m *simMember) finalise(o commit.Finalise, c crashPoint) {
 }
 
 // without returns the writes except those of one record kind.
-func without(writes map[string][]byte, kind ledger.RecordKind) map[string][]byte {
+func without(writes map[string][]byte, kind record.Kind) map[string][]byte {
 	out := map[string][]byte{}
 	for k, v := range writes {
 		if k[0] != byte(kind) {

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
@@ -127,13 +128,13 @@ func TestRandomHistory(t *testing.T) {
 	log := blocks(t, n)
 	_, folded := fold(t, log)
 	executed := memoryStore{}
-	for kind := range ledger.RecordKind(128) {
+	for kind := range record.Kind(128) {
 		if !kind.Known() {
 			continue
 		}
-		for record, err := range n.Client.Records(t.Context(), kind, nil, nil) {
+		for rec, err := range n.Client.Records(t.Context(), kind, nil, nil) {
 			testkit.Check(t, err)
-			executed[string(state.Key(kind, record.Key))] = record.Value
+			executed[string(state.Key(kind, rec.Key))] = rec.Value
 		}
 	}
 	if !maps.EqualFunc(executed, folded, bytes.Equal) {
@@ -227,14 +228,14 @@ func TestWorkLimits(t *testing.T) {
 	testkit.Check(t, err)
 	now := ledger.MillisOf(time.Now())
 	for _, test := range []struct {
-		used ledger.Usage
+		used record.Usage
 		want reason.Code
 	}{
-		{ledger.Usage{Day: now.Day(), Work: ledger.DailyWork - tx.Tx.Work}, reason.Accepted},
-		{ledger.Usage{Day: now.Day(), Work: ledger.DailyWork - tx.Tx.Work + 1}, reason.WorkQuota},
-		{ledger.Usage{Day: now.Day() - 1, Work: ledger.DailyWork}, reason.Accepted},
+		{record.Usage{Day: now.Day(), Work: ledger.DailyWork - tx.Tx.Work}, reason.Accepted},
+		{record.Usage{Day: now.Day(), Work: ledger.DailyWork - tx.Tx.Work + 1}, reason.WorkQuota},
+		{record.Usage{Day: now.Day() - 1, Work: ledger.DailyWork}, reason.Accepted},
 	} {
-		records[string(state.Key(ledger.RecordUsage, owner[:]))] = ledger.Encode(test.used)
+		records[string(state.Key(record.KindUsage, owner[:]))] = ledger.Encode(test.used)
 		_, err := state.Try(s.On(records), tx, now, newFacts())
 		wantCode(t, fmt.Sprint(test.used), err, test.want)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -117,8 +118,8 @@ func TestBadCallsChangeNothing(t *testing.T) {
 
 	owner, _, err := n.Client.KeyOwner(t.Context(), n.Caller(t, "op-one").Signer.KeyID())
 	testkit.Check(t, err)
-	var usage ledger.Usage
-	_, err = ledger.RecordsOf(t.Context(), n.Client).Into(ledger.RecordUsage, owner[:], &usage)
+	var usage record.Usage
+	_, err = record.GetterOf(t.Context(), n.Client).Into(record.KindUsage, owner[:], &usage)
 	if sameDay := usage.Day == ledger.MillisOf(last.Written).Day(); err != nil || sameDay && usage.Work != 9*contract.MaxCallWork+ledger.AppointmentWork {
 		t.Errorf("got %d units charged, %v; want the limits of all nine calls, and one call right", usage.Work, err)
 	}

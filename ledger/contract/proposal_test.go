@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -71,8 +72,8 @@ func TestHostileProposals(t *testing.T) {
 	all := blocks(t, n)
 	_, records := fold(t, all)
 	id := member.KeyID()
-	var usage ledger.Usage
-	testkit.Check(t, ledger.Decode(records[string(state.Key(ledger.RecordUsage, id[:]))], &usage))
+	var usage record.Usage
+	testkit.Check(t, ledger.Decode(records[string(state.Key(record.KindUsage, id[:]))], &usage))
 	if sameDay := usage.Day == began.Day(); sameDay && usage.Work != charged {
 		t.Errorf("the member was charged %d units, want %d", usage.Work, charged)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/reason"
@@ -51,7 +52,7 @@ func TestCallRights(t *testing.T) {
 	change := func(remove bool, commands ...string) ledger.CallRightChange {
 		return ledger.CallRightChange{Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove}
 	}
-	const yes, refused = reason.Accepted, reason.CallNotAllowed
+	var yes, refused = reason.Accepted, reason.CallNotAllowed
 	testkit.Check(t, n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Role: "person"}}, admins...))
 	err := n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}}, caller.Signer)
 	wantCode(t, "withdrawing in a contract that the key could never call", err, refused)
@@ -111,7 +112,7 @@ func TestIdentityContractsNeedAnAppointedKey(t *testing.T) {
 	if len(deployed) != len(calls) {
 		t.Errorf("genesis deploys %d contracts, and an operator's key may call %d", len(deployed), len(calls))
 	}
-	const missingRole = reason.ContractRefused + 250
+	var missingRole = reason.ContractRefused + 250
 	for _, row := range deployed {
 		if row.Name == "slicing" {
 			continue
@@ -153,8 +154,8 @@ func TestRolesFromRivalsCostNothing(t *testing.T) {
 		wantCode(t, "one role too many", n.Client.Appoint(ctx, roles[:1], admins...), reason.TooManyRoles)
 		id, _, err := n.Client.KeyOwner(ctx, admins[0].KeyID())
 		testkit.Check(t, err)
-		var usage ledger.Usage
-		_, err = ledger.RecordsOf(ctx, n.Client).Into(ledger.RecordUsage, id[:], &usage)
+		var usage record.Usage
+		_, err = record.GetterOf(ctx, n.Client).Into(record.KindUsage, id[:], &usage)
 		if err != nil || usage.Work != ledger.MaxOwnRoles*ledger.AppointmentWork {
 			t.Errorf("%s was charged %d units, %v; want those of %d appointments", rival, usage.Work, err, ledger.MaxOwnRoles)
 		}
@@ -172,8 +173,8 @@ func TestAppointmentsNeedWork(t *testing.T) {
 	testkit.Check(t, err)
 	s, records := fold(t, blocks(t, n))
 	now := ledger.MillisOf(time.Now())
-	used := ledger.Usage{Day: now.Day(), Work: ledger.DailyWork - ledger.AppointmentWork}
-	records[string(state.Key(ledger.RecordUsage, owner[:]))] = ledger.Encode(used)
+	used := record.Usage{Day: now.Day(), Work: ledger.DailyWork - ledger.AppointmentWork}
+	records[string(state.Key(record.KindUsage, owner[:]))] = ledger.Encode(used)
 
 	role := ledger.Appoint{Contract: "store", Organisation: owner, Key: service, Role: "clerk"}
 	right := ledger.CallRightChange{Key: service, Right: ledger.CallRight{Contract: "store"}}

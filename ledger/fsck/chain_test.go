@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -27,7 +28,7 @@ func (emptyStore) Get([]byte) ([]byte, error) { return nil, nil }
 // duplicate, a transaction without an entry, a failed atomic transaction, and another publication.
 type log struct {
 	c       *ledgertest.Consortium
-	on      ledger.ChannelRecord
+	on      record.Channel
 	genesis [][]byte
 	entries [][]byte // after the 14 entries of genesis: 14 tx, 15 op, 16 tx without operations, 17 tx, 18 op, 19 epoch
 	whole   [][]byte // a second block, all of whose bodies are on the log

@@ -16,11 +16,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
-	"github.com/cockroachdb/pebble/v2/record"
+	wal "github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -236,7 +237,7 @@ func (c *checker) readRecords(name string, number uint64) error {
 			return err
 		}
 		defer f.Close()
-		for r := reader(record.NewReader, f, number); ; {
+		for r := reader(wal.NewReader, f, number); ; {
 			next, err := r.Next()
 			if errors.Is(err, io.EOF) {
 				return checkTrailer(f, r.Offset())
@@ -270,7 +271,7 @@ func checkTrailer(f io.ReaderAt, at int64) error {
 }
 
 // reader creates a record reader. It is generic because the type of the log number is internal to Pebble.
-func reader[N ~uint64](make func(io.Reader, N) *record.Reader, r io.Reader, number uint64) *record.Reader {
+func reader[N ~uint64](make func(io.Reader, N) *wal.Reader, r io.Reader, number uint64) *wal.Reader {
 	return make(r, N(number))
 }
 
@@ -330,20 +331,20 @@ func pebbleFile(base string) bool {
 }
 
 // kinds has the display names of the record kinds.
-var kinds = map[ledger.RecordKind]string{ledger.RecordKey: "key", ledger.RecordPublication: "publication", ledger.RecordDevice: "device", ledger.RecordInstance: "instance", ledger.RecordCertID: "CertID",
-	ledger.RecordBatch: "batch", ledger.RecordOperator: "operator certificate", ledger.RecordOperatorDER: "operator certificate hash",
-	ledger.RecordUnprovenKey: "unproven key", ledger.RecordUnprovenDER: "unproven certificate hash",
-	ledger.RecordTx: "transaction", ledger.RecordOrg: "organisation", ledger.RecordNamespace: "namespace", ledger.RecordRegistry: "registered key",
-	ledger.RecordUsage: "usage", ledger.RecordChunk: "status chunk", ledger.RecordChange: "status change", ledger.RecordLifecycle: "lifecycle event", ledger.RecordRefusal: "refusal",
-	ledger.RecordProposal: "proposal", ledger.RecordRule: "rule", ledger.RecordRun: "endorsed run", ledger.RecordCA: "CA", ledger.RecordMisbehaviour: "misbehaviour report", ledger.RecordMemberStatus: "member status",
-	ledger.RecordContract: "contract", ledger.RecordValue: "value", ledger.RecordRoles: "roles", ledger.RecordCallRight: "call right", ledger.RecordBusiness: "call",
-	ledger.RecordSource: "source", ledger.RecordSignedCall: "signed call",
-	ledger.RecordImported: "imported device", ledger.RecordMainSet: "main channel's member set", ledger.RecordMainChunk: "main channel's status chunk",
-	ledger.RecordCrash: "crashed transaction", ledger.RecordQuarantine: "quarantine",
-	ledger.RecordHeight: "block", ledger.RecordChannel: "channel", ledger.RecordRekey: "refused rekey"}
+var kinds = map[record.Kind]string{record.KindKey: "key", record.KindPublication: "publication", record.KindDevice: "device", record.KindInstance: "instance", record.KindCertID: "CertID",
+	record.KindBatch: "batch", record.KindOperator: "operator certificate", record.KindOperatorDER: "operator certificate hash",
+	record.KindUnprovenKey: "unproven key", record.KindUnprovenDER: "unproven certificate hash",
+	record.KindTx: "transaction", record.KindOrg: "organisation", record.KindNamespace: "namespace", record.KindRegistry: "registered key",
+	record.KindUsage: "usage", record.KindChunk: "status chunk", record.KindChange: "status change", record.KindLifecycle: "lifecycle event", record.KindRefusal: "refusal",
+	record.KindProposal: "proposal", record.KindRule: "rule", record.KindRun: "endorsed run", record.KindCA: "CA", record.KindMisbehaviour: "misbehaviour report", record.KindMemberStatus: "member status",
+	record.KindContract: "contract", record.KindValue: "value", record.KindRoles: "roles", record.KindCallRight: "call right", record.KindBusiness: "call",
+	record.KindSource: "source", record.KindSignedCall: "signed call",
+	record.KindImported: "imported device", record.KindMainSet: "main channel's member set", record.KindMainChunk: "main channel's status chunk",
+	record.KindCrash: "crashed transaction", record.KindQuarantine: "quarantine",
+	record.KindHeight: "block", record.KindChannel: "channel", record.KindRekey: "refused rekey"}
 
 func recordName(key []byte) string {
-	kind, ok := kinds[ledger.RecordKind(key[0])]
+	kind, ok := kinds[record.Kind(key[0])]
 	if !ok {
 		return fmt.Sprintf("record %x of unknown kind", key)
 	}
@@ -415,11 +416,11 @@ func (c *checker) compareRecords() {
 
 // refusedRekey reports whether a record is the node's copy of a rekey operation that the log shows as rejected.
 func (c *checker) refusedRekey(key, body []byte) bool {
-	if len(key) == 0 || ledger.RecordKind(key[0]) != ledger.RecordRekey {
+	if len(key) == 0 || record.Kind(key[0]) != record.KindRekey {
 		return false
 	}
-	tx, position, err := ledger.ParseRekeyKey(key[1:])
-	_, refused := c.chain.store[string(state.Key(ledger.RecordRefusal, ledger.RefusalKey(ledger.Sum(body), tx, position)))]
+	tx, position, err := record.ParseRekeyKey(key[1:])
+	_, refused := c.chain.store[string(state.Key(record.KindRefusal, record.RefusalKey(ledger.Sum(body), tx, position)))]
 	return err == nil && refused
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -176,7 +177,7 @@ func (d dir) records(t *testing.T) map[string][]byte {
 	return out
 }
 
-var kindNames = map[ledger.RecordKind]string{'k': "key", 'd': "device", 'i': "CertID", 't': "transaction", 'o': "organisation",
+var kindNames = map[record.Kind]string{'k': "key", 'd': "device", 'i': "CertID", 't': "transaction", 'o': "organisation",
 	'n': "namespace", 'r': "registered key", 'u': "usage", 'c': "status chunk", 'h': "block", 'm': "channel"}
 
 // TestRecords checks that a changed bit, a deletion and an addition are reported for every kind of record.
@@ -190,7 +191,7 @@ func TestRecords(t *testing.T) {
 			continue
 		}
 		seen[kind] = true
-		name := fmt.Sprintf("%s record %x", kindNames[ledger.RecordKind(kind)], key[1:])
+		name := fmt.Sprintf("%s record %x", kindNames[record.Kind(kind)], key[1:])
 		for _, bit := range []int{0, 8*len(value) - 1, 4 * len(value)} {
 			bad := bytes.Clone(value)
 			bad[bit/8] ^= 1 << (bit % 8)
@@ -203,7 +204,7 @@ func TestRecords(t *testing.T) {
 			t.Errorf("%s deleted: %v", name, got)
 		}
 		extra := append([]byte(key), 'x')
-		name = fmt.Sprintf("%s record %x", kindNames[ledger.RecordKind(kind)], extra[1:])
+		name = fmt.Sprintf("%s record %x", kindNames[record.Kind(kind)], extra[1:])
 		if got := d.edit(t, func(b *pebble.Batch) { b.Set(extra, value, nil) }); len(got) != 1 || !mentions(got, name+": does not follow from the log") {
 			t.Errorf("%s added: %v", name, got)
 		}
@@ -219,7 +220,7 @@ func TestRecords(t *testing.T) {
 		}
 	}
 	// The records of refused rekeys do not follow from the log, but the log must show that they were refused.
-	note := state.Key(ledger.RecordRekey, ledger.RekeyKey(1, 0))
+	note := state.Key(record.KindRekey, record.RekeyKey(1, 0))
 	if got := d.edit(t, func(b *pebble.Batch) { b.Set(note, []byte("x"), nil) }); len(got) != 1 || !mentions(got, "refused rekey record 00000000000000010000: does not follow from the log") {
 		t.Errorf("a rekey that was never refused: %v", got)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -19,12 +20,12 @@ func (c *checker) memberSets() {
 	}
 	var links []ledger.MemberSetLink
 	err := guard(func() error {
-		it, err := c.index.db.NewIter(&pebble.IterOptions{LowerBound: []byte{byte(ledger.RecordMemberSet)}, UpperBound: []byte{byte(ledger.RecordMemberSet) + 1}})
+		it, err := c.index.db.NewIter(&pebble.IterOptions{LowerBound: []byte{byte(record.KindMemberSet)}, UpperBound: []byte{byte(record.KindMemberSet) + 1}})
 		if err != nil {
 			return err
 		}
 		for ok := it.First(); ok; ok = it.Next() {
-			var r ledger.MemberSetRecord
+			var r record.StoredMemberSet
 			if err := ledger.Decode(it.Value(), &r); err != nil {
 				break // compareRecords reports this record.
 			}

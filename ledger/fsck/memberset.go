@@ -9,13 +9,14 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // MemberSet reads the current member set from a stopped node's index. It does not verify the set against the log. It
 // returns an error if the directory is in use (ErrInUse) or cannot be read.
 func MemberSet(fsys vfs.FS, dir string) (*ledger.MemberSet, error) {
-	var channel ledger.ChannelRecord
-	if err := readRecord(fsys, dir, []byte{byte(ledger.RecordChannel)}, &channel); err != nil {
+	var channel record.Channel
+	if err := readRecord(fsys, dir, []byte{byte(record.KindChannel)}, &channel); err != nil {
 		return nil, fmt.Errorf("reading the member set in %s: %w", dir, err)
 	}
 	return ledger.ParseMemberSet(channel.MemberSet)

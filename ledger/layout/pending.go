@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // MaxPendingRevocation is the maximum size of a PendingRevocation file, in bytes.
@@ -15,7 +16,7 @@ const MaxPendingRevocation = ledger.MaxSubmission + MaxPendingIndexes*8 + ledger
 
 // MaxPendingIndexes is the maximum number of log entries that one transaction can revoke individually. Each of its
 // operations can revoke all certificates of one key.
-const MaxPendingIndexes = ledger.MaxOperations * ledger.MaxCertificatesPerKey
+const MaxPendingIndexes = ledger.MaxOperations * record.MaxCertificatesPerKey
 
 // A PendingRevocation is a file that stores a pending revocation, which the node has accepted but which is not yet
 // final. The node already reports the certificates as on hold, and must continue to do so after a restart.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // Authority is an organisation's own CA, built with the standard library.
@@ -69,7 +70,7 @@ func (c *Consortium) Register(a *Authority, key string, owner ledger.OrgID, name
 }
 
 // Registered maps the name of each record to its ID.
-func Registered[T any](records iter.Seq2[ledger.Record, error], name func(*T) string) map[string]ledger.OrgID {
+func Registered[T any](records iter.Seq2[record.Record, error], name func(*T) string) map[string]ledger.OrgID {
 	out := map[string]ledger.OrgID{}
 	for rec, err := range records {
 		if err != nil {

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Chronicle is an in-memory log that implements ledger.Reader. The test chooses the blocks and the cosigners, so it can
+// Chronicle is an in-memory log that implements record.Reader. The test chooses the blocks and the cosigners, so it can
 // build any log that colluding members could. It is not safe to read while it changes.
 type Chronicle struct {
 	C       *Consortium
@@ -29,7 +30,7 @@ type Chronicle struct {
 	epochSource *Chronicle // if not nil, Epoch returns this log's newest epoch
 }
 
-var _ ledger.Reader = (*Chronicle)(nil)
+var _ record.Reader = (*Chronicle)(nil)
 
 // NewChronicle returns a log that contains only the genesis block.
 func NewChronicle(c *Consortium) *Chronicle {
@@ -134,14 +135,14 @@ func (x *Chronicle) Cosign(at time.Time, members ...string) {
 	x.note, x.signed = tlog.FormatNote(cp, sigs), at
 }
 
-// Head implements ledger.Reader.
+// Head implements record.Reader.
 func (x *Chronicle) Head(context.Context) (ledger.Head, error) {
 	ch := x.State.Channel()
 	cp, _, err := tlog.ParseNote(x.note)
 	return ledger.Head{Channel: ch.Channel, Origin: x.origin, Height: ch.Height, Size: cp.Size, Root: cp.Root, Note: x.note, Time: x.signed}, err
 }
 
-// Entry implements ledger.Reader.
+// Entry implements record.Reader.
 func (x *Chronicle) Entry(_ context.Context, index uint64) ([]byte, error) {
 	if index >= uint64(len(x.Entries)) {
 		return nil, ledger.ErrNotFound
@@ -173,7 +174,7 @@ func (x *Chronicle) ReadTile(t tlog.Tile) (out []byte, err error) {
 	return out, nil
 }
 
-// Tile implements ledger.Reader.
+// Tile implements record.Reader.
 func (x *Chronicle) Tile(_ context.Context, t tlog.Tile) ([]byte, error) { return x.ReadTile(t) }
 
 func (x *Chronicle) prove(index uint64, extra []byte) ([]byte, error) {
@@ -181,7 +182,7 @@ func (x *Chronicle) prove(index uint64, extra []byte) ([]byte, error) {
 	return (&tlog.Proof{Extra: extra, Index: index, Path: path, Note: x.note}).Format(), err
 }
 
-// Receipt implements ledger.Reader.
+// Receipt implements record.Reader.
 func (x *Chronicle) Receipt(ctx context.Context, index uint64) ([]byte, error) {
 	entry, err := x.Entry(ctx, index)
 	if err != nil {
@@ -212,7 +213,7 @@ func (x *Chronicle) SnapshotUpdate(ctx context.Context, _ uint64) ([]byte, error
 	return x.Snapshot(ctx)
 }
 
-// Status implements ledger.Reader. It supports only publications.
+// Status implements record.Reader. It supports only publications.
 func (x *Chronicle) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
 	out := ledger.StatusAnswer{LogIndex: index}
 	chunk, err := x.State.Chunk(index / ledger.ChunkEntries)
@@ -229,11 +230,11 @@ func (x *Chronicle) Status(ctx context.Context, index uint64) (ledger.StatusAnsw
 		out.Proof, err = x.prove(uint64(len(x.Entries)-1), ledger.Encode(extra))
 		return out, err
 	}
-	p, err := ledger.ReadPublication(x.record, index)
+	p, err := record.ReadPublication(x.record, index)
 	if err != nil {
 		return out, ledger.ErrNotFound
 	}
-	k, err := x.State.KeyRecord(p.Key)
+	k, err := x.State.Key(p.Key)
 	if err != nil {
 		return out, err
 	}
@@ -251,18 +252,18 @@ func (x *Chronicle) Status(ctx context.Context, index uint64) (ledger.StatusAnsw
 	return out, err
 }
 
-func (x *Chronicle) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (x *Chronicle) record(kind record.Kind, key []byte) ([]byte, error) {
 	return x.store.Get(state.Key(kind, key))
 }
 
-// Result implements ledger.Reader. It always returns ledger.ErrNotFound.
+// Result implements record.Reader. It always returns ledger.ErrNotFound.
 func (x *Chronicle) Result(context.Context, ledger.Hash) (ledger.Result, error) {
 	return ledger.Result{}, fmt.Errorf("results of a chronicle: %w", ledger.ErrNotFound)
 }
 
-// Records implements ledger.Reader.
-func (x *Chronicle) Records(_ context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+// Records implements record.Reader.
+func (x *Chronicle) Records(_ context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		for rec, err := range x.store.Records(kind, prefix) {
 			if (after == nil || bytes.Compare(rec.Key, after) > 0) && !yield(rec, err) {
 				return

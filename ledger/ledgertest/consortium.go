@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // Start is the genesis time of every test consortium.
@@ -281,18 +282,18 @@ func (c *Consortium) Prove(step ledger.LifecycleStep, device string, org ledger.
 func Change(c ledger.StatusChange) []byte { return ledger.EncodeBody(ledger.OpStatus, c) }
 
 // Block builds the block that follows the given channel record. The member ca-a proposes and signs it.
-func (c *Consortium) Block(on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) Block(on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	return c.BlockBy("ca-a", nil, on, now, view, txs...)
 }
 
 // BlockBy is like Block, but the named member proposes it with its first block key. If opening is not nil, the block
 // begins that log.
-func (c *Consortium) BlockBy(member string, opening *ledger.SignedOpening, on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) BlockBy(member string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	return c.BlockOf(member+"/block", opening, on, now, view, txs...)
 }
 
 // BlockOf is like BlockBy, but uses the named block key.
-func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on ledger.ChannelRecord, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
 	var in []*ledger.Parsed
 	for _, raw := range txs {
 		p, err := ledger.ParseSubmission(raw, ledger.ForLedger)

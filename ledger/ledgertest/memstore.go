@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // MemStore is an in-memory replacement for a node's index. The zero value is an empty store.
@@ -24,7 +25,7 @@ func (s *MemStore) Put(writes map[string][]byte) {
 }
 
 // Delete removes a record, to create a state that no valid log produces.
-func (s *MemStore) Delete(kind ledger.RecordKind, key []byte) {
+func (s *MemStore) Delete(kind record.Kind, key []byte) {
 	delete(s.records, string(kind)+string(key))
 }
 
@@ -35,10 +36,10 @@ func (s *MemStore) All() iter.Seq2[string, []byte] { return maps.All(s.records) 
 func (s *MemStore) Clone() *MemStore { return &MemStore{maps.Clone(s.records)} }
 
 // Records implements state.Loader.
-func (s *MemStore) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+func (s *MemStore) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		for _, k := range slices.Sorted(maps.Keys(s.records)) {
-			if k[0] == byte(kind) && bytes.HasPrefix([]byte(k[1:]), prefix) && !yield(ledger.Record{Key: []byte(k[1:]), Value: s.records[k]}, nil) {
+			if k[0] == byte(kind) && bytes.HasPrefix([]byte(k[1:]), prefix) && !yield(record.Record{Key: []byte(k[1:]), Value: s.records[k]}, nil) {
 				return
 			}
 		}

@@ -1,10 +1,13 @@
 package ledgertest
 
-import "github.com/quorate-pki/quorate/ledger"
+import (
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+)
 
 // Opening returns a signed opening of a log that starts at the given channel record. A quorum of the genesis members
 // has voted for that header and sealed the previous log.
-func (c *Consortium) Opening(on ledger.ChannelRecord, log uint64) *ledger.SignedOpening {
+func (c *Consortium) Opening(on record.Channel, log uint64) *ledger.SignedOpening {
 	start := ledger.Position{Log: on.Log, Height: on.Height, Header: on.Header}
 	o := &ledger.Opening{Version: 1, Channel: on.Channel, Log: log, Start: start, Key: c.Set.Proposer(log)}
 	var votes []ledger.SignedLogVote

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -56,12 +57,12 @@ func TestByteAllowance(t *testing.T) {
 	expect("a suspension", reason.Accepted, change(0, ledger.Suspend, ledger.CertificateHold))
 
 	var allowance uint64
-	err = node.EditRecords(t.Context(), n, ledger.RecordOrg, func(o *ledger.OrgRecord) {
+	err = node.EditRecords(t.Context(), n, record.KindOrg, func(o *record.Org) {
 		if o.Name == "acme-cells" {
 			allowance = o.Allowance()
 		}
 	})
-	if err = cmp.Or(err, node.EditRecords(t.Context(), n, ledger.RecordUsage, func(u *ledger.Usage) {
+	if err = cmp.Or(err, node.EditRecords(t.Context(), n, record.KindUsage, func(u *record.Usage) {
 		if u.Bytes.Used > 0 {
 			u.Bytes.Used = allowance + 100_000
 		}
@@ -108,10 +109,10 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 	}
 	_, refused := n.Submit(t.Context(), revoke(1)) // It has no target yet, and is charged to the admins.
 	_, published := n.Submit(t.Context(), publish(1))
-	proposer, count := ledger.Sum(c.SPKI("ca-a/block")), ledger.ByteCount{Used: 3 << 28, Second: uint64(ledgertest.Start.Unix())}
-	err = cmp.Or(refused, published, node.EditRecords(t.Context(), n, ledger.RecordChannel, func(ch *ledger.ChannelRecord) {
-		ch.Wasted = map[ledger.Hash]ledger.ByteCount{proposer: count}
-	}), node.EditRecords(t.Context(), n, ledger.RecordUsage, func(u *ledger.Usage) { u.Bytes.Used <<= 32 }), n.Close())
+	proposer, count := ledger.Sum(c.SPKI("ca-a/block")), record.ByteCount{Used: 3 << 28, Second: uint64(ledgertest.Start.Unix())}
+	err = cmp.Or(refused, published, node.EditRecords(t.Context(), n, record.KindChannel, func(ch *record.Channel) {
+		ch.Wasted = map[ledger.Hash]record.ByteCount{proposer: count}
+	}), node.EditRecords(t.Context(), n, record.KindUsage, func(u *record.Usage) { u.Bytes.Used <<= 32 }), n.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,8 +128,8 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 			t.Fatalf("transaction %d is at height %d: %v", i, res.Height, err)
 		}
 	}
-	var ch ledger.ChannelRecord
-	if _, err := ledger.RecordsOf(t.Context(), n).Into(ledger.RecordChannel, nil, &ch); err != nil || ch.Wasted[proposer] != count {
+	var ch record.Channel
+	if _, err := record.GetterOf(t.Context(), n).Into(record.KindChannel, nil, &ch); err != nil || ch.Wasted[proposer] != count {
 		t.Errorf("the leader's count is %v: %v", ch.Wasted[proposer], err)
 	}
 	if _, err := n.Submit(t.Context(), block[1]); err == nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -19,7 +20,7 @@ func sampleBundles(t testing.TB) (out [][]byte, cosigner string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	on := ledger.ChannelRecord{Channel: c.Channel, Header: g.Hash, Time: g.Header.Time}
+	on := record.Channel{Channel: c.Channel, Header: g.Hash, Time: g.Header.Time}
 	b, _, err := c.Block(on, ledgertest.Start, 1, c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +30,7 @@ func sampleBundles(t testing.TB) (out [][]byte, cosigner string) {
 	key := ledger.Sum(c.SPKI("ca-b/block"))
 	vote := &ledger.VoteMessage{Header: &b.Signed, Vote: ledger.SignVote(&ledger.LogVote{Version: 1, Channel: c.Channel, Height: 1, Header: b.Hash, Key: key}, c.Key("ca-b/block"))}
 	seal := &ledger.SealMessage{Seal: ledger.SignSeal(&ledger.Seal{Version: 1, Channel: c.Channel, Position: ledger.Position{Height: 1, Header: b.Hash}, Key: key}, c.Key("ca-b/block"))}
-	opening := &ledger.OpeningMessage{Opening: *c.Opening(ledger.ChannelRecord{Channel: c.Channel, Height: 1, Header: b.Hash}, 1)}
+	opening := &ledger.OpeningMessage{Opening: *c.Opening(record.Channel{Channel: c.Channel, Height: 1, Header: b.Hash}, 1)}
 	want := uint64(0)
 	return [][]byte{
 		node.MakeBundle(nil, nil, nil, nil, nil),

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -99,17 +100,17 @@ func (s snapshot) Get(key []byte) ([]byte, error) {
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
 	}
-	return s.record(ledger.RecordKind(key[0]), key[1:])
+	return s.record(record.Kind(key[0]), key[1:])
 }
 
 // Scan implements state.Scanner.
-func (s snapshot) Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
-		for record, err := range records(s.snap, kind, prefix, after) {
+func (s snapshot) Scan(kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
+		for rec, err := range records(s.snap, kind, prefix, after) {
 			if err == nil {
 				err = s.ctx.Err()
 			}
-			if !yield(record, err) {
+			if !yield(rec, err) {
 				return
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -342,15 +343,15 @@ func (f fixedBlock) Assemble(ctx context.Context, prev order.Ref, view uint64, t
 }
 
 // EditRecords changes the records of one kind on disk, without a block. The node must then be restarted.
-func EditRecords[T any](ctx context.Context, n *Node, kind ledger.RecordKind, edit func(*T)) error {
+func EditRecords[T any](ctx context.Context, n *Node, kind record.Kind, edit func(*T)) error {
 	return n.run(ctx, func() error {
-		for record, err := range n.Records(ctx, kind, nil, nil) {
+		for rec, err := range n.Records(ctx, kind, nil, nil) {
 			var v T
-			if err := cmp.Or(err, ledger.Decode(record.Value, &v)); err != nil {
+			if err := cmp.Or(err, ledger.Decode(rec.Value, &v)); err != nil {
 				return err
 			}
 			edit(&v)
-			if err := n.store.db.Set(state.Key(kind, record.Key), ledger.Encode(v), nil); err != nil {
+			if err := n.store.db.Set(state.Key(kind, rec.Key), ledger.Encode(v), nil); err != nil {
 				return err
 			}
 		}

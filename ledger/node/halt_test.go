@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -191,8 +192,8 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.supervise(func() bool {
-		var r ledger.CrashRecord
-		found, err := ledger.RecordsOf(c.ctx, c.Node("ca-d")).Into(ledger.RecordCrash, ids[0][:], &r)
+		var r record.Crash
+		found, err := record.GetterOf(c.ctx, c.Node("ca-d")).Into(record.KindCrash, ids[0][:], &r)
 		return err == nil && found && r.Statement != 0
 	})
 	c.expect("the fatal transaction", c.result("ca-d", fatal), reason.Crashed)

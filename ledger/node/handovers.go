@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -43,20 +44,20 @@ func (n *Node) readHandover(number uint64) (*handover, error) {
 		return nil, err
 	}
 	defer v.release()
-	var old, next ledger.MemberSetRecord
-	var block ledger.BlockRecord
-	read := func(kind ledger.RecordKind, key uint64, into any) {
+	var old, next record.StoredMemberSet
+	var block record.Block
+	read := func(kind record.Kind, key uint64, into any) {
 		if err != nil {
 			return
 		}
 		var found bool
-		if found, err = ledger.GetRecord(v.record).Into(kind, state.Uint64Key(key), into); err == nil && !found {
+		if found, err = record.Getter(v.record).Into(kind, state.Uint64Key(key), into); err == nil && !found {
 			err = ledger.ErrNotFound
 		}
 	}
-	read(ledger.RecordMemberSet, number-1, &old)
-	read(ledger.RecordMemberSet, number, &next)
-	if read(ledger.RecordHeight, next.From-1, &block); err != nil {
+	read(record.KindMemberSet, number-1, &old)
+	read(record.KindMemberSet, number, &next)
+	if read(record.KindHeight, next.From-1, &block); err != nil {
 		return nil, err
 	}
 	h := &handover{at: max(1, uint64(block.Time.Time().Unix()))}

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -122,8 +123,8 @@ func TestRevokedKeysAreLimited(t *testing.T) {
 	flood(10, reason.RateLimited, line)
 	flood(10, reason.SerialNotOwned, line, one, two)
 	flood(10, reason.SerialNotOwned, "acme-cells/line-2")
-	var key ledger.RegisteredKey
-	if found, err := ledger.RecordsOf(t.Context(), n).Into(ledger.RecordRegistry, id[:], &key); !found || err != nil {
+	var key record.RegisteredKey
+	if found, err := record.GetterOf(t.Context(), n).Into(record.KindRegistry, id[:], &key); !found || err != nil {
 		t.Fatal(found, err)
 	}
 	bulkRevoke(ledger.ScopeOrganisation, key.Owner[:])

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -22,8 +23,8 @@ import (
 // memberSet returns the active member set according to a member's records.
 func (c *cluster) memberSet(name string) *ledger.MemberSet {
 	c.t.Helper()
-	for r, err := range c.Node(name).Records(c.ctx, ledger.RecordChannel, nil, nil) {
-		var ch ledger.ChannelRecord
+	for r, err := range c.Node(name).Records(c.ctx, record.KindChannel, nil, nil) {
+		var ch record.Channel
 		if err != nil || ledger.Decode(r.Value, &ch) != nil {
 			c.t.Fatal(err)
 		}
@@ -66,8 +67,8 @@ func (c *cluster) submitOne(name string, raw []byte) uint64 {
 // links returns all member sets that a member knows.
 func (c *cluster) links(name string) (out []ledger.MemberSetLink) {
 	c.t.Helper()
-	for r, err := range c.Node(name).Records(c.ctx, ledger.RecordMemberSet, nil, nil) {
-		var rec ledger.MemberSetRecord
+	for r, err := range c.Node(name).Records(c.ctx, record.KindMemberSet, nil, nil) {
+		var rec record.StoredMemberSet
 		if err != nil || ledger.Decode(r.Value, &rec) != nil {
 			c.t.Fatal(err)
 		}

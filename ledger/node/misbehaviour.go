@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -91,9 +92,9 @@ func (n *Node) report(fact *ledger.Fact, evidence []byte) ([]byte, error) {
 
 // alreadyReported returns the error for a fact that is already recorded, with the log index of its report.
 func (n *Node) alreadyReported(ctx context.Context, fact *ledger.Fact) error {
-	var rec ledger.MisbehaviourRecord
+	var rec record.Misbehaviour
 	id := fact.ID()
-	ok, err := ledger.RecordsOf(ctx, n).Into(ledger.RecordMisbehaviour, id[:], &rec)
+	ok, err := record.GetterOf(ctx, n).Into(record.KindMisbehaviour, id[:], &rec)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -62,12 +63,12 @@ func (c *cluster) accuse(at string, evidence []byte) (index uint64, err error) {
 }
 
 // awaitReport waits until a misbehaviour report is final at a member, and returns it.
-func (c *cluster) awaitReport(at string) ledger.MisbehaviourRecord {
+func (c *cluster) awaitReport(at string) record.Misbehaviour {
 	c.t.Helper()
 	for {
 		changed := c.Node(at).Changed()
-		for r, err := range c.Node(at).Records(c.ctx, ledger.RecordMisbehaviour, nil, nil) {
-			var rec ledger.MisbehaviourRecord
+		for r, err := range c.Node(at).Records(c.ctx, record.KindMisbehaviour, nil, nil) {
+			var rec record.Misbehaviour
 			if err != nil || ledger.Decode(r.Value, &rec) != nil {
 				c.t.Fatal(err)
 			}
@@ -155,8 +156,8 @@ func TestOwnEvidenceIsReported(t *testing.T) {
 func (c *cluster) checkRejectsProposer(at, bad string) {
 	c.t.Helper()
 	c.WaitForSameHeight(c.ctx)
-	var on ledger.ChannelRecord
-	for r, err := range c.Node(at).Records(c.ctx, ledger.RecordChannel, nil, nil) {
+	var on record.Channel
+	for r, err := range c.Node(at).Records(c.ctx, record.KindChannel, nil, nil) {
 		if err != nil || ledger.Decode(r.Value, &on) != nil {
 			c.t.Fatal(err)
 		}

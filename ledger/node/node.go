@@ -128,7 +128,7 @@ func checkPlatform(intBits int) error {
 	return nil
 }
 
-// Node is a running node. It implements ledger.Reader and ledger.Submitter, and is safe for concurrent use.
+// Node is a running node. It implements record.Reader and ledger.Submitter, and is safe for concurrent use.
 type Node struct {
 	cfg          Config
 	membership   atomic.Pointer[membership]

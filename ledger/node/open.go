@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -300,8 +301,8 @@ func (n *Node) replaced(m commit.Signed, st *state.State) (bool, error) {
 	if m.Log >= st.Channel().Log {
 		return false, nil
 	}
-	for r, err := range n.store.Records(ledger.RecordOpening, nil) {
-		var o ledger.OpeningRecord
+	for r, err := range n.store.Records(record.KindOpening, nil) {
+		var o record.Opening
 		if err != nil {
 			return false, err
 		}

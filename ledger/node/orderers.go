@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -229,9 +230,9 @@ func (n *Node) originOf(log uint64) (from origin, err error) {
 		first = from.start.Height + 1
 	} else if log > 0 {
 		// The log's first block is final, so from.start is not needed.
-		get := ledger.GetRecord(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return n.store.Get(state.Key(kind, key)) })
-		var r ledger.OpeningRecord
-		if there, err := get.Into(ledger.RecordOpening, state.Uint64Key(log), &r); err != nil {
+		get := record.Getter(func(kind record.Kind, key []byte) ([]byte, error) { return n.store.Get(state.Key(kind, key)) })
+		var r record.Opening
+		if there, err := get.Into(record.KindOpening, state.Uint64Key(log), &r); err != nil {
 			return from, err
 		} else if !there {
 			return from, fmt.Errorf("log %d: %w", log, errOpeningUnknown)

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -32,7 +33,7 @@ func TestPendingKeyRevocation(t *testing.T) {
 	// rekey replaces a device's key, with a signature from the old key.
 	rekey := func(serial string, index uint64) error {
 		t.Helper()
-		rec, err := ledger.ReadPublication(ledger.RecordsOf(t.Context(), n), index)
+		rec, err := record.ReadPublication(record.GetterOf(t.Context(), n), index)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -229,10 +230,10 @@ func (n *Node) checkFinal(ctx context.Context, cp tlog.Checkpoint, note []byte) 
 }
 
 // blockWith returns the block that has the entry at index, or the newest block if none has it.
-func (v *view) blockWith(index uint64) (b ledger.BlockRecord, err error) {
+func (v *view) blockWith(index uint64) (b record.Block, err error) {
 	read := func(height int) bool {
 		if err == nil {
-			_, err = ledger.GetRecord(v.record).Into(ledger.RecordHeight, state.Uint64Key(uint64(height)), &b)
+			_, err = record.Getter(v.record).Into(record.KindHeight, state.Uint64Key(uint64(height)), &b)
 		}
 		return b.Epoch >= index
 	}

@@ -11,13 +11,14 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-var _ ledger.Reader = (*Node)(nil)
+var _ record.Reader = (*Node)(nil)
 
-// Head implements ledger.Reader.
+// Head implements record.Reader.
 func (n *Node) Head(ctx context.Context) (ledger.Head, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
@@ -44,7 +45,7 @@ func (n *Node) Sealed(ctx context.Context, log uint64) ([]byte, error) {
 	return note, err
 }
 
-// Entry implements ledger.Reader.
+// Entry implements record.Reader.
 func (n *Node) Entry(ctx context.Context, index uint64) ([]byte, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
@@ -61,7 +62,7 @@ func (n *Node) entry(v *view, index uint64) ([]byte, error) {
 	return n.tiles.Entry(index)
 }
 
-// Tile implements ledger.Reader.
+// Tile implements record.Reader.
 func (n *Node) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
@@ -74,7 +75,7 @@ func (n *Node) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
 	return n.tiles.ReadTile(t)
 }
 
-// Receipt implements ledger.Reader.
+// Receipt implements record.Reader.
 func (n *Node) Receipt(ctx context.Context, index uint64) ([]byte, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
@@ -100,7 +101,7 @@ func (n *Node) prove(v *view, index uint64, extra []byte) ([]byte, error) {
 	return (&tlog.Proof{Extra: extra, Index: index, Path: path, Note: v.head.Note}).Format(), nil
 }
 
-// Status implements ledger.Reader.
+// Status implements record.Reader.
 func (n *Node) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
@@ -145,7 +146,7 @@ func (n *Node) ChunkHash(ctx context.Context, number uint64) (ledger.Hash, error
 }
 
 func (n *Node) chunk(v *view, number uint64) (c ledger.Chunk, err error) {
-	raw, err := v.record(ledger.RecordChunk, state.Uint64Key(number))
+	raw, err := v.record(record.KindChunk, state.Uint64Key(number))
 	copy(c[:], raw)
 	return c, err
 }
@@ -171,33 +172,33 @@ func (n *Node) cause(v *view, index uint64, s ledger.Status) (*ledger.StatusCaus
 // causeIndex returns the log index of the entry that set the status at index, or index itself if the status never
 // changed.
 func (n *Node) causeIndex(v *view, index uint64) (uint64, error) {
-	var p ledger.PublicationRecord
-	published, err := ledger.GetRecord(v.record).Into(ledger.RecordPublication, ledger.PublicationKey(index), &p)
+	var p record.Publication
+	published, err := record.Getter(v.record).Into(record.KindPublication, record.PublicationKey(index), &p)
 	if err != nil {
 		return 0, err
 	}
 	if !published {
 		// The entry is an activation. The device record drops it when the device is transferred, so use the status
 		// history.
-		for rec, err := range records(v.snap, ledger.RecordChange, ledger.ChangeKey(index, 0)[:8], nil) {
+		for rec, err := range records(v.snap, record.KindChange, record.ChangeKey(index, 0)[:8], nil) {
 			if err != nil {
 				return 0, err
 			}
-			_, change, err := ledger.ParseChangeKey(rec.Key)
+			_, change, err := record.ParseChangeKey(rec.Key)
 			return change, err // the newest change comes first
 		}
 		return index, nil
 	}
-	if c, err := ledger.ReadOperatorCertificate(v.record, index, ledger.GetRecord(v.record).BulkRevocations); err != nil {
+	if c, err := record.ReadOperatorCertificate(v.record, index, record.Getter(v.record).BulkRevocations); err != nil {
 		return 0, err
 	} else if c != nil {
 		return c.Cause, nil
 	}
-	k, err := ledger.ReadKey(v.record, p.Key)
+	k, err := record.ReadKey(v.record, p.Key)
 	if err != nil || k == nil {
 		return index, err
 	}
-	if err := k.ApplyBulkRevocations(ledger.GetRecord(v.record).BulkRevocations); err != nil {
+	if err := k.ApplyBulkRevocations(record.Getter(v.record).BulkRevocations); err != nil {
 		return 0, err
 	}
 	for i := range k.Certificates {
@@ -208,21 +209,21 @@ func (n *Node) causeIndex(v *view, index uint64) (uint64, error) {
 	return index, nil
 }
 
-// Result implements ledger.Reader.
+// Result implements record.Reader.
 func (n *Node) Result(ctx context.Context, id ledger.Hash) (ledger.Result, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
 		return ledger.Result{}, err
 	}
 	defer v.release()
-	raw, err := v.record(ledger.RecordTx, id[:])
+	raw, err := v.record(record.KindTx, id[:])
 	if err != nil {
 		return ledger.Result{}, err
 	}
 	if raw == nil {
 		return ledger.Result{}, ledger.ErrNotFound
 	}
-	var rec ledger.TxRecord
+	var rec record.Tx
 	if err := ledger.Decode(raw, &rec); err != nil {
 		return ledger.Result{}, fmt.Errorf("decoding the record of transaction %x: %w", id, err)
 	}
@@ -230,7 +231,7 @@ func (n *Node) Result(ctx context.Context, id ledger.Hash) (ledger.Result, error
 }
 
 // recorded rebuilds a transaction's result from the log.
-func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Result, error) {
+func (n *Node) recorded(v *view, id ledger.Hash, rec record.Tx) (ledger.Result, error) {
 	out := ledger.Result{ID: id, LogIndex: rec.LogIndex, Height: rec.Height}
 	raw, err := n.entry(v, rec.LogIndex)
 	if err != nil {
@@ -245,7 +246,7 @@ func (n *Node) recorded(v *view, id ledger.Hash, rec ledger.TxRecord) (ledger.Re
 }
 
 // Record returns the record with exactly the given key, or nil if there is none. It is faster than Records.
-func (n *Node) Record(ctx context.Context, kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (n *Node) Record(ctx context.Context, kind record.Kind, key []byte) ([]byte, error) {
 	v, err := n.viewFor(ctx)
 	if err != nil {
 		return nil, err
@@ -254,12 +255,12 @@ func (n *Node) Record(ctx context.Context, kind ledger.RecordKind, key []byte) (
 	return v.record(kind, key)
 }
 
-// Records implements ledger.Reader.
-func (n *Node) Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+// Records implements record.Reader.
+func (n *Node) Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		v, err := n.viewFor(ctx)
 		if err != nil {
-			yield(ledger.Record{}, err)
+			yield(record.Record{}, err)
 			return
 		}
 		defer v.release()

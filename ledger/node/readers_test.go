@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // TestReadersWhileABundleCompletes reads every final entry at each file system operation while a block completes an
@@ -78,7 +79,7 @@ func TestRecordLookup(t *testing.T) {
 	if _, err := n.Submit(t.Context(), workload(c)[2].Raw); err != nil {
 		t.Fatal(err)
 	}
-	walk := func(kind ledger.RecordKind, prefix, after []byte) (out []ledger.Record) {
+	walk := func(kind record.Kind, prefix, after []byte) (out []record.Record) {
 		t.Helper()
 		for r, err := range n.Records(t.Context(), kind, prefix, after) {
 			if err != nil {
@@ -88,7 +89,7 @@ func TestRecordLookup(t *testing.T) {
 		}
 		return out
 	}
-	one := func(kind ledger.RecordKind, key []byte) []byte {
+	one := func(kind record.Kind, key []byte) []byte {
 		t.Helper()
 		value, err := n.Record(t.Context(), kind, key)
 		if err != nil {
@@ -96,8 +97,8 @@ func TestRecordLookup(t *testing.T) {
 		}
 		return value
 	}
-	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordPublication, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordTx, ledger.RecordOrg,
-		ledger.RecordNamespace, ledger.RecordRegistry, ledger.RecordUsage, ledger.RecordChunk, ledger.RecordHeight, ledger.RecordChannel} {
+	for _, kind := range []record.Kind{record.KindKey, record.KindPublication, record.KindDevice, record.KindCertID, record.KindTx, record.KindOrg,
+		record.KindNamespace, record.KindRegistry, record.KindUsage, record.KindChunk, record.KindHeight, record.KindChannel} {
 		all := walk(kind, nil, nil)
 		if len(all) == 0 {
 			t.Errorf("no records of kind %c", kind)
@@ -124,12 +125,12 @@ func TestRecordLookup(t *testing.T) {
 			if got := walk(kind, append(bytes.Clone(want.Key), 0), nil); len(got) != 0 {
 				t.Errorf("kind %c, record %d: a scan with a longer prefix returned %x", kind, i, got)
 			}
-			if got := walk(kind, want.Key[:len(want.Key)-1], nil); !slices.ContainsFunc(got, func(r ledger.Record) bool { return bytes.Equal(r.Value, want.Value) }) {
+			if got := walk(kind, want.Key[:len(want.Key)-1], nil); !slices.ContainsFunc(got, func(r record.Record) bool { return bytes.Equal(r.Value, want.Value) }) {
 				t.Errorf("kind %c, record %d: a scan with a shorter prefix missed it", kind, i)
 			}
 		}
 	}
-	if got := walk(ledger.RecordKey, make([]byte, 32), nil); len(got) != 0 {
+	if got := walk(record.KindKey, make([]byte, 32), nil); len(got) != 0 {
 		t.Errorf("a scan for an unknown key returned %x", got)
 	}
 }
@@ -143,11 +144,11 @@ func TestConcurrentRecordLookups(t *testing.T) {
 		t.Fatal(err)
 	}
 	type asked struct {
-		kind ledger.RecordKind
-		ledger.Record
+		kind record.Kind
+		record.Record
 	}
 	var all []asked
-	for _, kind := range []ledger.RecordKind{ledger.RecordPublication, ledger.RecordCertID, ledger.RecordRegistry} { // these records never change
+	for _, kind := range []record.Kind{record.KindPublication, record.KindCertID, record.KindRegistry} { // these records never change
 		for r, err := range n.Records(t.Context(), kind, nil, nil) {
 			if err != nil {
 				t.Fatal(err)
@@ -214,7 +215,7 @@ func TestCloseWithActiveReaders(t *testing.T) {
 	begun, closed := make(chan struct{}), make(chan error, 1)
 	go func() { <-begun; closed <- n.Close() }()
 	count := 0
-	for _, err := range n.Records(t.Context(), ledger.RecordKey, nil, nil) {
+	for _, err := range n.Records(t.Context(), record.KindKey, nil, nil) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -297,7 +298,7 @@ func TestCertIDRecordPrefixes(t *testing.T) {
 		t.Fatal(err)
 	}
 	walk := func(prefix []byte) (keys [][]byte) {
-		for rec, err := range n.Records(t.Context(), ledger.RecordCertID, prefix, nil) {
+		for rec, err := range n.Records(t.Context(), record.KindCertID, prefix, nil) {
 			if err != nil {
 				t.Fatal(err)
 			}

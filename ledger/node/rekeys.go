@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -18,7 +19,7 @@ const keptRekeys = 1024
 // rebuilt from its certificate because it also has a proof of possession. Blocks obtained by catching up have no
 // bodies.
 func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
-	var fresh []ledger.Record
+	var fresh []record.Record
 	for _, p := range blocks {
 		if p.Block != nil {
 			fresh = append(fresh, refusedRekeys(p)...)
@@ -29,19 +30,19 @@ func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
 	}
 	fresh = fresh[max(0, len(fresh)-keptRekeys):]
 	var old [][]byte // oldest first
-	for rec, err := range records(s.db, ledger.RecordRekey, nil, nil) {
+	for rec, err := range records(s.db, record.KindRekey, nil, nil) {
 		if err != nil {
 			return err
 		}
 		old = append(old, rec.Key)
 	}
 	for _, key := range old[:max(0, len(old)+len(fresh)-keptRekeys)] {
-		if err := b.Delete(state.Key(ledger.RecordRekey, key), nil); err != nil {
+		if err := b.Delete(state.Key(record.KindRekey, key), nil); err != nil {
 			return err
 		}
 	}
 	for _, rec := range fresh {
-		if err := b.Set(state.Key(ledger.RecordRekey, rec.Key), rec.Value, nil); err != nil {
+		if err := b.Set(state.Key(record.KindRekey, rec.Key), rec.Value, nil); err != nil {
 			return err
 		}
 	}
@@ -49,7 +50,7 @@ func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
 }
 
 // refusedRekeys returns the refused rekeys of a block, in log order.
-func refusedRekeys(p *commit.Pending) (out []ledger.Record) {
+func refusedRekeys(p *commit.Pending) (out []record.Record) {
 	for _, r := range p.Results {
 		if !slices.ContainsFunc(r.Verdicts, func(v ledger.Verdict) bool { return !v.Code.OK() }) {
 			continue
@@ -64,7 +65,7 @@ func refusedRekeys(p *commit.Pending) (out []ledger.Record) {
 				continue
 			}
 			if _, _, err := ledger.ParseBody(body); err == nil {
-				out = append(out, ledger.Record{Key: ledger.RekeyKey(r.LogIndex, uint16(at)), Value: body})
+				out = append(out, record.Record{Key: record.RekeyKey(r.LogIndex, uint16(at)), Value: body})
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -116,7 +117,7 @@ func (n *Node) loadRevocation(name string, st *state.State) error {
 	if err != nil {
 		return err
 	}
-	decided, err := n.store.Get(state.Key(ledger.RecordTx, tx.ID[:]))
+	decided, err := n.store.Get(state.Key(record.KindTx, tx.ID[:]))
 	if err != nil {
 		return err
 	}

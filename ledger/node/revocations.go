@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -102,12 +103,12 @@ const (
 func (n *Node) RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error) {
 	since, bulk := n.revocations.pendingSince(index)
 	if bulk {
-		p, err := ledger.ReadPublication(ledger.RecordsOf(ctx, n), index)
+		p, err := record.ReadPublication(record.GetterOf(ctx, n), index)
 		if err != nil {
 			return since, false, fmt.Errorf("reading the endorser of log entry %d: %w", index, err)
 		}
-		var operator ledger.OperatorCertificate
-		if _, err := ledger.RecordsOf(ctx, n).Into(ledger.RecordOperator, ledger.PublicationKey(index), &operator); err != nil {
+		var operator record.OperatorCertificate
+		if _, err := record.GetterOf(ctx, n).Into(record.KindOperator, record.PublicationKey(index), &operator); err != nil {
 			return since, false, fmt.Errorf("reading the service key of log entry %d: %w", index, err)
 		}
 		since = n.revocations.bulkRevokedSince(p, operator.Issuer, since)
@@ -131,7 +132,7 @@ func (h *pendingRevocations) pendingSince(index uint64) (since time.Time, bulk b
 
 // bulkRevokedSince returns the earlier of since and the start of any pending bulk revocation that covers p. Such a
 // revocation may target p's key, endorser, owner or batch, or the service key of an operator certificate.
-func (h *pendingRevocations) bulkRevokedSince(p *ledger.PublicationRecord, service ledger.Hash, since time.Time) time.Time {
+func (h *pendingRevocations) bulkRevokedSince(p *record.Publication, service ledger.Hash, since time.Time) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, target := range [][]byte{p.Key[:], p.Endorser[:], p.Owner[:], p.Batch, service[:]} {

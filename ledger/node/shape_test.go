@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -21,8 +22,8 @@ func TestKeyInPlaceOfCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var channel ledger.ChannelRecord
-	for r, err := range n.Records(c.ctx, ledger.RecordChannel, nil, nil) {
+	var channel record.Channel
+	for r, err := range n.Records(c.ctx, record.KindChannel, nil, nil) {
 		if err != nil || ledger.Decode(r.Value, &channel) != nil {
 			t.Fatalf("reading the channel record: %v", err)
 		}

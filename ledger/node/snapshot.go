@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -85,7 +86,7 @@ func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
 			w.Write(make([]byte, ledger.ChunkSize))
 		}
 	}
-	for rec, err := range records(v.snap, ledger.RecordChunk, nil, nil) {
+	for rec, err := range records(v.snap, record.KindChunk, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -149,7 +150,7 @@ func noteChangedChunks(b *pebble.Batch, blocks []*commit.Pending, size uint64) e
 	var numbers [][]byte
 	for _, p := range blocks {
 		for key := range p.State.Writes() {
-			if ledger.RecordKind(key[0]) == ledger.RecordChunk {
+			if record.Kind(key[0]) == record.KindChunk {
 				numbers = append(numbers, []byte(key[1:]))
 			}
 		}

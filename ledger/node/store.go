@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -126,17 +127,17 @@ func get(r pebbleReader, key []byte) ([]byte, error) {
 func (s *store) Get(key []byte) ([]byte, error) { return get(s.db, key) }
 
 // Records implements state.Loader.
-func (s *store) Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.Record, error] {
+func (s *store) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
 	return records(s.db, kind, prefix, nil)
 }
 
-func records(r pebbleReader, kind ledger.RecordKind, prefix, past []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
+func records(r pebbleReader, kind record.Kind, prefix, past []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
 		if past == nil && isFullKey(kind, len(prefix)) {
 			// The prefix is a complete key, so at most one record matches. Get takes half the time of an iterator.
 			v, err := get(r, state.Key(kind, prefix))
 			if err != nil || v != nil {
-				yield(ledger.Record{Key: bytes.Clone(prefix), Value: v}, err)
+				yield(record.Record{Key: bytes.Clone(prefix), Value: v}, err)
 			}
 			return
 		}
@@ -147,32 +148,32 @@ func records(r pebbleReader, kind ledger.RecordKind, prefix, past []byte) iter.S
 		}
 		it, err := r.NewIter(&pebble.IterOptions{LowerBound: low, UpperBound: high})
 		if err != nil {
-			yield(ledger.Record{}, err)
+			yield(record.Record{}, err)
 			return
 		}
 		defer it.Close()
 		for ok := it.First(); ok; ok = it.Next() {
 			v, err := it.ValueAndErr()
-			if !yield(ledger.Record{Key: append([]byte{}, it.Key()[1:]...), Value: append([]byte{}, v...)}, err) {
+			if !yield(record.Record{Key: append([]byte{}, it.Key()[1:]...), Value: append([]byte{}, v...)}, err) {
 				return
 			}
 		}
 		if err := it.Error(); err != nil {
-			yield(ledger.Record{}, err)
+			yield(record.Record{}, err)
 		}
 	}
 }
 
 // isFullKey reports whether a prefix of n bytes is a complete key of the given kind. CertID keys have two lengths, but
 // both contain a hash, so one can be a prefix of another only through a 256-bit collision.
-func isFullKey(kind ledger.RecordKind, n int) bool {
-	return n > 0 && (n == keySizes[kind] || kind == ledger.RecordCertID && n == len(ledger.Hash{}))
+func isFullKey(kind record.Kind, n int) bool {
+	return n > 0 && (n == keySizes[kind] || kind == record.KindCertID && n == len(ledger.Hash{}))
 }
 
 // keySizes gives the key length in bytes for each kind of record with fixed-length keys.
-var keySizes = map[ledger.RecordKind]int{ledger.RecordKey: 32, ledger.RecordPublication: 8, ledger.RecordDevice: 32, ledger.RecordCertID: 33, ledger.RecordTx: 32,
-	ledger.RecordBatch: 20, ledger.RecordOperator: 8, ledger.RecordOperatorDER: 32, ledger.RecordUnprovenKey: 32, ledger.RecordUnprovenDER: 32,
-	ledger.RecordOrg: 16, ledger.RecordNamespace: 16, ledger.RecordRegistry: 32, ledger.RecordChunk: 8, ledger.RecordCA: 32, ledger.RecordMisbehaviour: 32, ledger.RecordMemberStatus: 8, ledger.RecordHeight: 8}
+var keySizes = map[record.Kind]int{record.KindKey: 32, record.KindPublication: 8, record.KindDevice: 32, record.KindCertID: 33, record.KindTx: 32,
+	record.KindBatch: 20, record.KindOperator: 8, record.KindOperatorDER: 32, record.KindUnprovenKey: 32, record.KindUnprovenDER: 32,
+	record.KindOrg: 16, record.KindNamespace: 16, record.KindRegistry: 32, record.KindChunk: 8, record.KindCA: 32, record.KindMisbehaviour: 32, record.KindMemberStatus: 8, record.KindHeight: 8}
 
 // after returns the smallest key greater than all keys that begin with prefix, or nil if there is none.
 func after(prefix []byte) []byte {

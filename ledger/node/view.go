@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -31,11 +32,11 @@ type frozen struct {
 // section is one eighth of the key space of a record kind. An iterator that is reused within a section usually stays in
 // the same table. Opening another table takes a fifth of a lookup's time.
 type section struct {
-	kind   ledger.RecordKind
+	kind   record.Kind
 	eighth byte
 }
 
-func sectionOf(kind ledger.RecordKind, key []byte) section {
+func sectionOf(kind record.Kind, key []byte) section {
 	if len(key) == 0 {
 		return section{kind: kind}
 	}
@@ -67,9 +68,9 @@ func (v *view) release() {
 	}
 }
 
-// record is a ledger.GetRecord. It reuses iterators, because the snapshot's Get creates one for each call. With a
+// record is a record.Getter. It reuses iterators, because the snapshot's Get creates one for each call. With a
 // million certificates, this cuts the lookup time by more than a third.
-func (v *view) record(kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (v *view) record(kind record.Kind, key []byte) ([]byte, error) {
 	near := sectionOf(kind, key)
 	it, err := v.seeker(near)
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // Cluster is a consortium whose nodes run in this process, with real disks, Raft and TLS on the loopback interface.
@@ -393,7 +394,7 @@ func (c *Cluster) records(ctx context.Context, name string) map[string][]byte {
 	c.t.Helper()
 	out := map[string][]byte{}
 	for k := range 256 {
-		kind := ledger.RecordKind(k)
+		kind := record.Kind(k)
 		if !kind.Known() {
 			continue
 		}

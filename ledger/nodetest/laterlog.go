@@ -47,7 +47,7 @@ func (l *LaterLog) proof(raw []byte, err error) ([]byte, error) {
 	return p.Format(), err
 }
 
-// Head implements ledger.Reader.
+// Head implements record.Reader.
 func (l *LaterLog) Head(ctx context.Context) (ledger.Head, error) {
 	h, err := l.Node.Head(ctx)
 	if err != nil {
@@ -58,12 +58,12 @@ func (l *LaterLog) Head(ctx context.Context) (ledger.Head, error) {
 	return h, err
 }
 
-// Receipt implements ledger.Reader.
+// Receipt implements record.Reader.
 func (l *LaterLog) Receipt(ctx context.Context, index uint64) ([]byte, error) {
 	return l.proof(l.Node.Receipt(ctx, index))
 }
 
-// Status implements ledger.Reader.
+// Status implements record.Reader.
 func (l *LaterLog) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
 	a, err := l.Node.Status(ctx, index)
 	a.Proof, err = l.proof(a.Proof, err)

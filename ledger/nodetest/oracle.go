@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -78,7 +79,7 @@ func (o *Oracle) Clone() *Oracle {
 // Check verifies a reader against the oracle's records. Every acknowledged result must be unchanged, and every
 // published certificate must have a valid receipt and status proof. Every recorded checkpoint must be a prefix of the
 // log.
-func (o *Oracle) Check(ctx context.Context, r ledger.Reader) error {
+func (o *Oracle) Check(ctx context.Context, r record.Reader) error {
 	head, err := r.Head(ctx)
 	if err != nil {
 		return err
@@ -103,7 +104,7 @@ func (o *Oracle) Check(ctx context.Context, r ledger.Reader) error {
 	return nil
 }
 
-func (o *Oracle) acked(ctx context.Context, r ledger.Reader, a Acked) error {
+func (o *Oracle) acked(ctx context.Context, r record.Reader, a Acked) error {
 	got, err := r.Result(ctx, a.Result.ID)
 	if err != nil {
 		return err
@@ -142,14 +143,14 @@ func (o *Oracle) acked(ctx context.Context, r ledger.Reader, a Acked) error {
 
 type tiles struct {
 	ctx context.Context
-	r   ledger.Reader
+	r   record.Reader
 }
 
 func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.r.Tile(t.ctx, tile) }
 
 // Ledger is a node, or a client of one.
 type Ledger interface {
-	ledger.Reader
+	record.Reader
 	ledger.Submitter
 }
 

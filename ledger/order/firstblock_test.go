@@ -6,13 +6,14 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // TestFirstBlockOfALog checks that a full block of transactions still fits if the block also has the largest possible
 // opening. Otherwise no leader could start a log while the pool is full, as it is after a stall.
 func TestFirstBlockOfALog(t *testing.T) {
 	c := ledgertest.Bootstrap(5, ledger.MaxMembers)
-	on := ledger.ChannelRecord{Channel: c.Channel, Height: 1 << 32, Header: ledger.Hash{1}}
+	on := record.Channel{Channel: c.Channel, Height: 1 << 32, Header: ledger.Hash{1}}
 	o, err := c.Opening(on, 1).Decode()
 	if err != nil {
 		t.Fatal(err)

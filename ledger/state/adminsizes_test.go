@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -25,9 +26,9 @@ func TestAdminsCanSign(t *testing.T) {
 			}
 			signers, o.AdminKeys, change.Admins = append(signers, signer), append(o.AdminKeys, spki), append(change.Admins, ledger.Admin{SPKI: spki})
 		}
-		record := new(ledger.OrgRecord)
-		record.Name, record.Roles, record.AdminKeys, record.AdminM = o.Name, o.Roles, o.AdminKeys, 1
-		existing := &registry{orgs: map[ledger.OrgID]*ledger.OrgRecord{id: record}}
+		rec := new(record.Org)
+		rec.Name, rec.Roles, rec.AdminKeys, rec.AdminM = o.Name, o.Roles, o.AdminKeys, 1
+		existing := &registry{orgs: map[ledger.OrgID]*record.Org{id: rec}}
 		for _, m := range []uint64{10, 11, 14, 15} {
 			o.AdminM, change.AdminM = m, m
 			_, err := ledger.SignTx(ledger.Tx{Expires: 1 << 42}, make([][]byte, 1), ledger.ForLedger, signers[:m]...)

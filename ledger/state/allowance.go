@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,7 +30,7 @@ const (
 	freeEnvelope   = 8 << 10 // not charged for each published certificate; it covers an ML-DSA signature and a block
 )
 
-// ProposerAllowance is the daily limit of each count in [ledger.ChannelRecord.Wasted], in bytes.
+// ProposerAllowance is the daily limit of each count in [record.Channel.Wasted], in bytes.
 const ProposerAllowance = 1 << 30
 
 // maxPadding is how many refused operations may accompany each essential one beyond the allowance.
@@ -44,7 +45,7 @@ const MemberAllowance = 64 << 20
 
 // Allowance returns how many bytes each key of this kind may add to the log in a day. org is nil for a device that no
 // organisation has published yet.
-func (k KeyKind) Allowance(org *ledger.OrgRecord) uint64 {
+func (k KeyKind) Allowance(org *record.Org) uint64 {
 	switch {
 	case k.OfMember():
 		return MemberAllowance
@@ -97,7 +98,7 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	}
 	signer := env.Tx.Signers[0]
 	if who.Keys == DeviceKeys {
-		k, readErr := s.KeyRecord(signer)
+		k, readErr := s.Key(signer)
 		if err = cmp.Or(err, readErr); k != nil {
 			signer = k.Device // A new key must not give a device a new allowance.
 		}
@@ -261,7 +262,7 @@ func codesOf(verdicts []ledger.Verdict) []reason.Code {
 // chargeProposer charges an epoch that lists transactions without a log entry to its block's proposer. No account pays for
 // those, so a dishonest leader could otherwise fill the log with them.
 func (f *applier) chargeProposer(epoch []byte) {
-	wasted := map[ledger.Hash]ledger.ByteCount{} // Earlier states share the old map.
+	wasted := map[ledger.Hash]record.ByteCount{} // Earlier states share the old map.
 	for key, count := range f.st.channel.Wasted {
 		if m, _ := f.st.registry.newestSet().ByBlockKey(key); m != nil {
 			wasted[key] = count

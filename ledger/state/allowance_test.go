@@ -11,17 +11,18 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // accountBytes returns the usage records of keys and accounts that the last block wrote, by store key.
-func (x *chain) accountBytes() map[string]ledger.Usage {
+func (x *chain) accountBytes() map[string]record.Usage {
 	x.t.Helper()
-	records := map[string]ledger.Usage{}
+	records := map[string]record.Usage{}
 	for key, raw := range x.head.Writes() {
-		if strings.HasPrefix(key, string(state.Key(ledger.RecordUsage, []byte(state.AllowancePrefix)))) {
-			var u ledger.Usage
+		if strings.HasPrefix(key, string(state.Key(record.KindUsage, []byte(state.AllowancePrefix)))) {
+			var u record.Usage
 			if err := ledger.Decode(raw, &u); err != nil {
 				x.t.Fatal(err)
 			}
@@ -36,7 +37,7 @@ func (x *chain) setUsed() func(used uint64) {
 	records := x.accountBytes()
 	return func(used uint64) {
 		for key, u := range records {
-			u.Bytes = ledger.ByteCount{Used: used, Second: uint64(x.now.Unix())}
+			u.Bytes = record.ByteCount{Used: used, Second: uint64(x.now.Unix())}
 			x.store.Put(map[string][]byte{key: ledger.Encode(u)})
 		}
 		x.reload()
@@ -133,7 +134,7 @@ func (x *chain) lineAccount() (shared, own string, sharedUsed, ownUsed uint64) {
 }
 
 func (x *chain) setCount(key string, used uint64) {
-	x.store.Put(map[string][]byte{key: ledger.Encode(ledger.Usage{Bytes: ledger.ByteCount{Used: used, Second: uint64(x.now.Unix())}})})
+	x.store.Put(map[string][]byte{key: ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: used, Second: uint64(x.now.Unix())}})})
 	x.reload()
 }
 
@@ -223,7 +224,7 @@ func TestProposerPaysForTransactionsWithoutAnEntry(t *testing.T) {
 	}
 	count.Used = state.ProposerAllowance + 1<<20
 	channel.Wasted[b.Header.Proposer] = count
-	x.store.Put(map[string][]byte{string(state.Key(ledger.RecordChannel, nil)): ledger.Encode(channel)})
+	x.store.Put(map[string][]byte{string(state.Key(record.KindChannel, nil)): ledger.Encode(channel)})
 	x.reload()
 	// Members check the header before they vote.
 	if err := x.head.CheckHeader(x.next(junk).Header, nil); !errors.Is(err, state.ErrInvalidBlock) {

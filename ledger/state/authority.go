@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // A right lists the status changes that one authority may make in one scope.
@@ -73,7 +74,7 @@ func allows(by ledger.Authority, c *ledger.StatusChange) bool {
 // authorities returns the authorities that the signers have over a key's certificates, highest first. A line key has
 // authority only over certificates that it endorsed, so the result depends on c.LogIndex. The organisation that
 // activated a device is the holder of that activation, even if it is also the owner.
-func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange) []ledger.Authority {
+func (s *State) authorities(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange) []ledger.Authority {
 	var out []ledger.Authority
 	holder := holder(k, c)
 	if s.quorum(signers) {
@@ -95,7 +96,7 @@ func (s *State) authorities(signers []ledger.Hash, k *ledger.KeyRecord, c *ledge
 }
 
 // holder returns the organisation that acts as holder for the target of a change, or zero if there is none.
-func holder(k *ledger.KeyRecord, c *ledger.StatusChange) ledger.OrgID {
+func holder(k *record.Key, c *ledger.StatusChange) ledger.OrgID {
 	if c.Scope == ledger.ScopeCustody && k.Activation != nil {
 		return k.Activation.By
 	}
@@ -116,7 +117,7 @@ func (s *State) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
 // signedByEndorser reports whether the signers include the line key that endorsed a publication, and that key may
 // suspend it. A line key that needs a countersignature to publish cannot suspend either, because it may have been
 // stolen.
-func (s *State) signedByEndorser(signers []ledger.Hash, k *ledger.KeyRecord, index uint64) bool {
+func (s *State) signedByEndorser(signers []ledger.Hash, k *record.Key, index uint64) bool {
 	for _, c := range k.Certificates {
 		if c.LogIndex != index || !slices.Contains(signers, c.Endorser) {
 			continue

@@ -32,7 +32,7 @@ var device = []uint64{0, 1, 3, 4, 5, 9}
 var activationReasons = []uint64{0, 3, 4, 5, 9}
 
 func cells() []cell {
-	const unauthorised, bad, gone = reason.NotAuthorised, reason.BadReason, reason.ScopeUnavailable
+	var unauthorised, bad, gone = reason.NotAuthorised, reason.BadReason, reason.ScopeUnavailable
 	owner, quorum := "acme-cells/admin-1 acme-cells/admin-3", "ca-a/governance ca-b/governance ca-d/governance"
 	cert, key, custody := ledger.ScopeCertificate, ledger.ScopeKey, ledger.ScopeCustody
 	out := []cell{

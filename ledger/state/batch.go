@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -17,7 +18,7 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	}
 	line, signers := s.registry.keys[m.LineKey], tx.Tx.Signers
 	switch {
-	case line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
+	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return reason.New(reason.BatchSignerUnknown, "key %x", m.LineKey), nil
 	case s.registry.admins(line.Owner, signers)+1 != uint64(len(signers)):
 		return reason.New(reason.NotAnUploader, "one line key or service key must sign, and besides it only the owner's admins"), nil
@@ -70,7 +71,7 @@ func (val *validator) signedByLine(tx *ledger.Parsed, line ledger.Hash) *ledger.
 	env := *tx.Envelope
 	env.Tx.Signers = []ledger.Hash{line}
 	for _, signer := range tx.Tx.Signers {
-		if k := val.fold.st.registry.keys[signer]; k != nil && k.Role == ledger.KeyRoleAdmin {
+		if k := val.fold.st.registry.keys[signer]; k != nil && k.Role == record.KeyRoleAdmin {
 			env.Tx.Signers = append(env.Tx.Signers, signer)
 		}
 	}
@@ -78,9 +79,9 @@ func (val *validator) signedByLine(tx *ledger.Parsed, line ledger.Hash) *ledger.
 }
 
 // batch returns the record of a batch, or nil if none of its manifests is on the log.
-func (s *State) batch(id []byte) (*ledger.BatchRecord, error) {
-	var b ledger.BatchRecord
-	if found, err := s.get(ledger.RecordBatch, id, &b); err != nil || !found {
+func (s *State) batch(id []byte) (*record.Batch, error) {
+	var b record.Batch
+	if found, err := s.get(record.KindBatch, id, &b); err != nil || !found {
 		return nil, err
 	}
 	return &b, nil
@@ -94,7 +95,7 @@ func (f *applier) manifest(l *ledger.OpEntry, m *ledger.Manifest, at uint64) err
 	}
 	b, err := f.st.batch(id[:])
 	if err == nil && b == nil {
-		f.st.put(ledger.RecordBatch, id[:], ledger.BatchRecord{Owner: line.Owner, LineKey: m.LineKey, LogIndex: at})
+		f.st.put(record.KindBatch, id[:], record.Batch{Owner: line.Owner, LineKey: m.LineKey, LogIndex: at})
 	}
 	return err
 }
@@ -119,20 +120,20 @@ func (f *applier) addToBatch(e *ledger.Effects, at uint64) error {
 }
 
 // bulkRevocations returns the bulk revocations of a line key, a CA's key, an organisation or a batch.
-func (s *State) bulkRevocations(target []byte) ([]ledger.BulkRevocationRecord, error) {
+func (s *State) bulkRevocations(target []byte) ([]record.BulkRevocation, error) {
 	if len(target) == len(ledger.BatchID{}) {
-		return ledger.BulkRevocationsOf(target, s.get)
+		return record.BulkRevocationsOf(target, s.get)
 	}
 	return s.registry.bulkRevocations(target), nil
 }
 
 // recordBatchRevocation writes a bulk revocation into the record of its batch.
-func (f *applier) recordBatchRevocation(id []byte, revocation ledger.BulkRevocationRecord) error {
+func (f *applier) recordBatchRevocation(id []byte, revocation record.BulkRevocation) error {
 	b, err := f.st.batch(id)
 	if err != nil {
 		return err
 	}
 	b.BulkRevocations = append(b.BulkRevocations, revocation)
-	f.st.put(ledger.RecordBatch, id, *b)
+	f.st.put(record.KindBatch, id, *b)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -17,32 +18,32 @@ import (
 // The state tracks each endorser's publications as runs of consecutive log indexes. The latest run is in the endorser's
 // usage record, which every publication writes anyway. Each completed run has a record of its own. It sets the
 // status bits of those entries and is noted in the record of its target. It changes no certificate's record;
-// [State.KeyRecord] combines the two when it reads a key.
+// [State.record.Key] combines the two when it reads a key.
 
 // bulkRevocationReasons are the permitted reasons for a bulk revocation. keyCompromise is not among them, because the
 // stolen key is the endorser's and not the devices'. Devices' keys are blocklisted one by one.
 var bulkRevocationReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
 
 // recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.
-func (f *applier) recordEndorsement(endorser []byte, u *ledger.Usage, at uint64) {
+func (f *applier) recordEndorsement(endorser []byte, u *record.Usage, at uint64) {
 	if u.Count > 0 && u.First+u.Count == at {
 		u.Count++
 		return
 	}
 	if u.Count > 0 {
-		f.st.put(ledger.RecordRun, ledger.RunKey(endorser, u.Runs), ledger.EndorsedRun{First: u.First, Count: u.Count})
+		f.st.put(record.KindRun, record.RunKey(endorser, u.Runs), record.EndorsedRun{First: u.First, Count: u.Count})
 		u.Runs++
 	}
 	u.First, u.Count = at, 1
 }
 
 // runs returns an endorser's runs from the log index from on, newest first.
-func (s *State) runs(endorser []byte, from uint64) ([]ledger.EndorsedRun, error) {
+func (s *State) runs(endorser []byte, from uint64) ([]record.EndorsedRun, error) {
 	u, err := s.currentUsage(endorser)
 	if err != nil || u.Count == 0 {
 		return nil, err
 	}
-	var out []ledger.EndorsedRun
+	var out []record.EndorsedRun
 	for n := u.Runs; ; n-- {
 		r, err := s.run(endorser, &u, n)
 		if err != nil {
@@ -62,7 +63,7 @@ func (s *State) runs(endorser []byte, from uint64) ([]ledger.EndorsedRun, error)
 }
 
 // currentUsage returns an endorser's usage record, including the changes of the current block.
-func (s *State) currentUsage(endorser []byte) (ledger.Usage, error) {
+func (s *State) currentUsage(endorser []byte) (record.Usage, error) {
 	if u, ok := s.pendingUsage(endorser); ok {
 		return u, nil
 	}
@@ -70,12 +71,12 @@ func (s *State) currentUsage(endorser []byte) (ledger.Usage, error) {
 }
 
 // run returns an endorser's run number n.
-func (s *State) run(endorser []byte, u *ledger.Usage, n uint64) (ledger.EndorsedRun, error) {
-	r := ledger.EndorsedRun{First: u.First, Count: u.Count}
+func (s *State) run(endorser []byte, u *record.Usage, n uint64) (record.EndorsedRun, error) {
+	r := record.EndorsedRun{First: u.First, Count: u.Count}
 	if n == u.Runs {
 		return r, nil
 	}
-	found, err := s.get(ledger.RecordRun, ledger.RunKey(endorser, n), &r)
+	found, err := s.get(record.KindRun, record.RunKey(endorser, n), &r)
 	if err == nil && !found {
 		err = fmt.Errorf("the record of run %d of %x is missing", n, endorser)
 	}
@@ -87,7 +88,7 @@ func (s *State) affectedEndorsers(c *ledger.BulkRevocation) [][]byte {
 	out := [][]byte{c.Target}
 	if c.Scope == ledger.ScopeOrganisation {
 		for id, k := range s.registry.keys {
-			if (k.Role == ledger.KeyRoleLine || k.Role == ledger.KeyRoleCA) && k.Owner == ledger.OrgID(c.Target) {
+			if (k.Role == record.KeyRoleLine || k.Role == record.KeyRoleCA) && k.Owner == ledger.OrgID(c.Target) {
 				out = append(out, slices.Clone(id[:]))
 			}
 		}
@@ -96,8 +97,8 @@ func (s *State) affectedEndorsers(c *ledger.BulkRevocation) [][]byte {
 }
 
 // bulkRevokedRuns returns the log entries that a bulk revocation covers, as ascending runs.
-func (s *State) bulkRevokedRuns(c *ledger.BulkRevocation) ([]ledger.EndorsedRun, error) {
-	var out []ledger.EndorsedRun
+func (s *State) bulkRevokedRuns(c *ledger.BulkRevocation) ([]record.EndorsedRun, error) {
+	var out []record.EndorsedRun
 	for _, v := range s.affectedEndorsers(c) {
 		runs, err := s.runs(v, c.From)
 		if err != nil {
@@ -105,21 +106,21 @@ func (s *State) bulkRevokedRuns(c *ledger.BulkRevocation) ([]ledger.EndorsedRun,
 		}
 		out = append(out, runs...)
 	}
-	slices.SortFunc(out, func(a, b ledger.EndorsedRun) int {
+	slices.SortFunc(out, func(a, b record.EndorsedRun) int {
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Count, a.Count))
 	})
 	// An operator certificate is in the runs of both its service key and its CA. Count each entry once.
 	distinct, next := out[:0], uint64(0)
 	for _, r := range out {
 		if first, end := max(r.First, next), r.First+r.Count; first < end {
-			distinct, next = append(distinct, ledger.EndorsedRun{First: first, Count: end - first}), end
+			distinct, next = append(distinct, record.EndorsedRun{First: first, Count: end - first}), end
 		}
 	}
 	return distinct, nil
 }
 
 // bulkRevocations returns the bulk revocations of the line key, CA key or organisation with the given id.
-func (r *registry) bulkRevocations(target []byte) []ledger.BulkRevocationRecord {
+func (r *registry) bulkRevocations(target []byte) []record.BulkRevocation {
 	switch len(target) {
 	case len(ledger.Hash{}):
 		if k := r.keys[ledger.Hash(target)]; k != nil {
@@ -140,13 +141,13 @@ func (s *State) bulkRevocationOwner(c *ledger.BulkRevocation) (ledger.OrgID, *re
 	switch c.Scope {
 	case ledger.ScopeLineKey:
 		k := s.registry.keys[ledger.Hash(c.Target)]
-		if k == nil || k.Role != ledger.KeyRoleLine {
+		if k == nil || k.Role != record.KeyRoleLine {
 			return owner, reason.New(reason.UnknownLineKey, "%x", c.Target), nil
 		}
 		owner = k.Owner
 	case ledger.ScopeCA:
 		k := s.registry.keys[ledger.Hash(c.Target)]
-		if k == nil || k.Role != ledger.KeyRoleCA {
+		if k == nil || k.Role != record.KeyRoleCA {
 			return owner, reason.New(reason.UnknownCA, "%x", c.Target), nil
 		}
 		owner = k.Owner
@@ -179,7 +180,7 @@ func (s *State) bulkRevocationOwner(c *ledger.BulkRevocation) (ledger.OrgID, *re
 func (s *State) checkBulkRevocationEffect(c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.bulkRevocations(c.Target)
 	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
-		before = slices.DeleteFunc(slices.Clone(before), func(c ledger.BulkRevocationRecord) bool { return c.Authority != by })
+		before = slices.DeleteFunc(slices.Clone(before), func(c record.BulkRevocation) bool { return c.Authority != by })
 	}
 	switch {
 	case err != nil:
@@ -200,7 +201,7 @@ func (s *State) checkBulkRevocationEffect(c *ledger.BulkRevocation, by ledger.Au
 // hasUnrevoked reports whether an endorser has an entry at or after from that no earlier bulk revocation covers. A run
 // never spans the entry of a bulk revocation. So a revocation that covers the start of a run covers the whole run, and
 // the search continues after that revocation's entry.
-func (s *State) hasUnrevoked(endorser []byte, before []ledger.BulkRevocationRecord, from uint64) (bool, error) {
+func (s *State) hasUnrevoked(endorser []byte, before []record.BulkRevocation, from uint64) (bool, error) {
 	u, err := s.currentUsage(endorser)
 	if err != nil {
 		return false, err
@@ -218,7 +219,7 @@ func (s *State) hasUnrevoked(endorser []byte, before []ledger.BulkRevocationReco
 
 // firstUncovered returns the first log index at or after index that none of the bulk revocations covers. They must be
 // in log order.
-func firstUncovered(before []ledger.BulkRevocationRecord, index uint64) uint64 {
+func firstUncovered(before []record.BulkRevocation, index uint64) uint64 {
 	for _, c := range before {
 		if c.Covers(index) {
 			index = c.LogIndex
@@ -228,7 +229,7 @@ func firstUncovered(before []ledger.BulkRevocationRecord, index uint64) uint64 {
 }
 
 // firstEndorsedFrom returns the endorser's first entry at or after from, by binary search.
-func (s *State) firstEndorsedFrom(endorser []byte, u *ledger.Usage, from uint64) (index uint64, ok bool, err error) {
+func (s *State) firstEndorsedFrom(endorser []byte, u *record.Usage, from uint64) (index uint64, ok bool, err error) {
 	if u.First+u.Count <= from {
 		return 0, false, nil
 	}
@@ -305,7 +306,7 @@ func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at u
 		return refusal, err
 	}
 	if f.dryRun { // no result depends on the status bits, and reading all runs is slow
-		return nil, f.recordBulkRevocation(c, ledger.BulkRevocationRecord{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
+		return nil, f.recordBulkRevocation(c, record.BulkRevocation{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 	}
 	runs, err := f.st.bulkRevokedRuns(c)
 	if err != nil {
@@ -325,12 +326,12 @@ func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at u
 	if list := &f.st.channel.QuorumRevocations; by == ledger.ByQuorum && !bytes.HasSuffix(*list, Uint64Key(at)) { // A vote may enact several.
 		*list = slices.Concat(*list, Uint64Key(at))
 	}
-	return nil, f.recordBulkRevocation(c, ledger.BulkRevocationRecord{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
+	return nil, f.recordBulkRevocation(c, record.BulkRevocation{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 }
 
 // recordBulkRevocation adds a bulk revocation to the record of its target. It also suspends a target that is an active
 // organisation.
-func (f *applier) recordBulkRevocation(c *ledger.BulkRevocation, revocation ledger.BulkRevocationRecord) error {
+func (f *applier) recordBulkRevocation(c *ledger.BulkRevocation, revocation record.BulkRevocation) error {
 	if c.Scope == ledger.ScopeBatch {
 		return f.recordBatchRevocation(c.Target, revocation)
 	}
@@ -365,7 +366,7 @@ func (f *applier) setRun(first, count uint64, st ledger.Status) error {
 }
 
 // needsCountersignature reports whether a line key or CA can endorse only together with its owner's admins.
-func (s *State) needsCountersignature(k *ledger.RegisteredKey) bool {
+func (s *State) needsCountersignature(k *record.RegisteredKey) bool {
 	return k != nil && k.Countersigned(s.registry.orgs[k.Owner])
 }
 

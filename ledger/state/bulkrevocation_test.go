@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -42,9 +43,9 @@ func (x *chain) device(serial string, signers ...string) ledger.Verdict {
 }
 
 // certificateStatus returns the status of a device's first certificate, and compares it with the status bits.
-func (x *chain) certificateStatus(serial string) ledger.CertificateInfo {
+func (x *chain) certificateStatus(serial string) record.CertificateInfo {
 	x.t.Helper()
-	k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/" + serial)))
+	k, err := x.head.Key(ledger.Sum(x.c.SPKI("device/" + serial)))
 	if err != nil || k == nil {
 		x.t.Fatal(k, err)
 	}
@@ -54,20 +55,20 @@ func (x *chain) certificateStatus(serial string) ledger.CertificateInfo {
 // checkStatusBits checks that the status bits of every publication match its record and the bulk revocations.
 func checkStatusBits(t testing.TB, store *ledgertest.MemStore, s *state.State) (cut int) {
 	t.Helper()
-	for rec, err := range store.Records(ledger.RecordKey, nil) {
+	for rec, err := range store.Records(record.KindKey, nil) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw, err := ledger.ReadKey(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return store.Get(state.Key(kind, key)) }, ledger.Hash(rec.Key))
+		raw, err := record.ReadKey(func(kind record.Kind, key []byte) ([]byte, error) { return store.Get(state.Key(kind, key)) }, ledger.Hash(rec.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, err := s.KeyRecord(ledger.Hash(rec.Key))
+		k, err := s.Key(ledger.Hash(rec.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, c := range k.Certificates {
-			b, err := store.Get(state.Key(ledger.RecordChunk, state.Uint64Key(c.LogIndex/ledger.ChunkEntries)))
+			b, err := store.Get(state.Key(record.KindChunk, state.Uint64Key(c.LogIndex/ledger.ChunkEntries)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -357,7 +358,7 @@ func TestBulkRevocationOfTenThousand(t *testing.T) {
 		t.Errorf("%d of %d are bulk-revoked", cut, n)
 	}
 	runs := 0
-	for range x.store.Records(ledger.RecordRun, nil) {
+	for range x.store.Records(record.KindRun, nil) {
 		runs++
 	}
 	if runs != n/each-1 { // the last run is in the usage record

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -19,7 +20,7 @@ type countingStore struct {
 }
 
 func (c countingStore) Get(key []byte) ([]byte, error) {
-	if key[0] == byte(ledger.RecordRun) {
+	if key[0] == byte(record.KindRun) {
 		*c.runs++
 	}
 	return c.MemStore.Get(key)
@@ -83,7 +84,7 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	rng := rand.New(rand.NewPCG(3, 9))
 	var endorsed []uint64
-	var revocations []ledger.BulkRevocationRecord
+	var revocations []record.BulkRevocation
 	verdicts := map[reason.Code]int{}
 	for i := range 400 {
 		if i%4 == 0 && i < 200 {
@@ -96,7 +97,7 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 		}
 		from, want := rng.Uint64N(x.head.Size()), reason.AlreadyBulkRevoked
 		covered := func(index uint64) bool {
-			return slices.ContainsFunc(revocations, func(c ledger.BulkRevocationRecord) bool { return c.Covers(index) })
+			return slices.ContainsFunc(revocations, func(c record.BulkRevocation) bool { return c.Covers(index) })
 		}
 		switch {
 		case len(revocations) >= ledger.MaxBulkRevocationsPerTarget:
@@ -107,7 +108,7 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 		v := x.one(revokeLineKey(x, "acme-cells/line", from, withdrawn), adminOne, adminTwo)
 		expect(t, v, want)
 		if verdicts[want]++; want == reason.Accepted {
-			revocations = append(revocations, ledger.BulkRevocationRecord{From: from, LogIndex: v.LogIndex})
+			revocations = append(revocations, record.BulkRevocation{From: from, LogIndex: v.LogIndex})
 		}
 	}
 	if verdicts[reason.Accepted] < 10 || verdicts[reason.AlreadyBulkRevoked] < 10 {

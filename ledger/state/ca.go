@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -87,8 +88,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 
 // roomForCA checks a registration against its owner's limits. old is the record that it replaces, or nil. The CAs from
 // before the members last replaced the owner's admin keys do not count.
-func (r *registry) roomForCA(a *ledger.CA, old *ledger.CARecord, now ledger.Millis) *reason.Error {
-	inUse := func(ca *ledger.CARecord) bool {
+func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *reason.Error {
+	inUse := func(ca *record.CA) bool {
 		return ca != nil && len(ca.Namespaces) > 0 && ca.NotAfter >= int64(now/1000) && len(r.bulkRevocations(ca.Key[:])) == 0
 	}
 	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
@@ -115,17 +116,17 @@ func (f *applier) addCA(a *ledger.CA, at uint64) error {
 		return fmt.Errorf("%w: a CA certificate: %w", ErrBadEntries, err)
 	}
 	id := ledger.Sum(a.Certificate)
-	rec := &ledger.CARecord{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, LogIndex: at}
+	rec := &record.CA{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, LogIndex: at}
 	rec.SPKI, rec.KeyID, rec.NotBefore, rec.Identifier = ca.SPKI, ca.KeyID(), ca.NotBefore, a.Identifier
 	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
-		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})
+		f.addKey(&record.RegisteredKey{Role: record.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})
 	}
 	f.st.registry.putCA(id, rec)
-	f.st.put(ledger.RecordCA, id[:], rec)
+	f.st.put(record.KindCA, id[:], rec)
 	return nil
 }
 
-func (r *registry) putCA(id ledger.Hash, rec *ledger.CARecord) {
+func (r *registry) putCA(id ledger.Hash, rec *record.CA) {
 	r.cas[id] = rec
 	r.caKeys[rec.Key] = rec.Owner
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -49,21 +50,21 @@ func caBody(a ledger.CA) []byte { return ledger.EncodeBody(ledger.OpCA, a) }
 func (x *chain) ids() (orgs map[string]ledger.OrgID, namespaces map[string]ledger.OrgID) {
 	x.t.Helper()
 	orgs, namespaces = map[string]ledger.OrgID{}, map[string]ledger.OrgID{}
-	for rec, err := range x.store.Records(ledger.RecordOrg, nil) {
+	for rec, err := range x.store.Records(record.KindOrg, nil) {
 		if err != nil {
 			x.t.Fatal(err)
 		}
-		var o ledger.OrgRecord
+		var o record.Org
 		if err := ledger.Decode(rec.Value, &o); err != nil {
 			x.t.Fatal(err)
 		}
 		orgs[o.Name] = ledger.OrgID(rec.Key)
 	}
-	for rec, err := range x.store.Records(ledger.RecordNamespace, nil) {
+	for rec, err := range x.store.Records(record.KindNamespace, nil) {
 		if err != nil {
 			x.t.Fatal(err)
 		}
-		var n ledger.NamespaceRecord
+		var n record.GrantedNamespace
 		if err := ledger.Decode(rec.Value, &n); err != nil {
 			x.t.Fatal(err)
 		}
@@ -128,11 +129,11 @@ func TestRegisterCA(t *testing.T) {
 	try(x.registration(op, x.caOf("op-ca", 1, nil), "op-ca"), reason.Accepted, "op-one/admin-1")
 
 	id := ledger.Sum(der)
-	raw, err := x.store.Get(state.Key(ledger.RecordCA, id[:]))
+	raw, err := x.store.Get(state.Key(record.KindCA, id[:]))
 	if err != nil || raw == nil {
 		t.Fatal("no record of the CA", err)
 	}
-	var rec ledger.CARecord
+	var rec record.CA
 	if err := ledger.Decode(raw, &rec); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -22,13 +23,13 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	}
 	k := s.registry.signer(tx.Signers[0])
 	switch {
-	case k != nil && k.Role == ledger.KeyRoleAdmin:
+	case k != nil && k.Role == record.KeyRoleAdmin:
 		if by, refusal := s.authorOf(tx.Signers); refusal != nil || by.checkNotSuspended(s.registry) != nil {
 			return reason.New(reason.NotAuthorised, "only a service key can call contracts, and only enough admins of an active organisation can propose one"), nil
 		}
 	case k == nil || len(tx.Signers) > 1:
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil
-	case k.Role != ledger.KeyRoleGovernance:
+	case k.Role != record.KeyRoleGovernance:
 		if refusal := s.usableService(tx.Signers[0], k.Owner, now); refusal != nil {
 			return refusal, nil
 		}
@@ -42,8 +43,8 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 
 // workAccount returns the key of the usage record that pays for a transaction whose signer is k. A governance key has
 // its own record, so that the calls of a member's organisation cannot keep the member from proposing.
-func workAccount(tx *ledger.Tx, k *ledger.RegisteredKey) []byte {
-	if k.Role == ledger.KeyRoleGovernance {
+func workAccount(tx *ledger.Tx, k *record.RegisteredKey) []byte {
+	if k.Role == record.KeyRoleGovernance {
 		return tx.Signers[0][:]
 	}
 	return k.Owner[:]
@@ -128,17 +129,17 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if tx.Work == 0 || payer == nil {
 		return nil, reason.New(reason.OutOfWork, "the transaction declares no work limit")
 	}
-	if payer.Role == ledger.KeyRoleGovernance || payer.Role == ledger.KeyRoleAdmin {
+	if payer.Role == record.KeyRoleGovernance || payer.Role == record.KeyRoleAdmin {
 		return nil, reason.New(reason.NotAuthorised, "only a service key can call contracts")
 	}
 	if h.imported(tx.Signers[0], nil) != nil { // A thief could otherwise use a revoked device's roles as a service key.
 		return nil, reason.New(reason.NotASigner, "key %x belongs to an imported device", tx.Signers[0])
 	}
-	record, refusal := h.open()
+	rec, refusal := h.open()
 	if refusal != nil {
 		return nil, refusal
 	}
-	if record.Paused {
+	if rec.Paused {
 		return nil, reason.New(reason.ContractPaused, "%s", c.Contract)
 	}
 	if refusal := h.checkCallRight(tx.Signers[0], c); refusal != nil {
@@ -151,7 +152,7 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 			return nil, refusal
 		}
 	}
-	code, refusal := h.load(record, val.facts)
+	code, refusal := h.load(rec, val.facts)
 	if refusal != nil {
 		return nil, refusal
 	}
@@ -162,7 +163,7 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if refusal := h.refusal(err); refusal != nil {
 		return nil, refusal
 	}
-	return &ledger.CallEffect{Version: record.Version, Submitter: submitter, Work: h.work, Writes: uint16(len(h.writes)),
+	return &ledger.CallEffect{Version: rec.Version, Submitter: submitter, Work: h.work, Writes: uint16(len(h.writes)),
 		Result: result, Events: h.events}, nil
 }
 
@@ -177,7 +178,7 @@ func (val *validator) detached(h *host, c *ledger.Call, submitter string) *reaso
 	message := c.Message(h.st.channel.Channel)
 	id := ledger.Sum(message)
 	var earlier uint64
-	if found, err := h.st.get(ledger.RecordSignedCall, id[:], &earlier); h.failed(err) || found {
+	if found, err := h.st.get(record.KindSignedCall, id[:], &earlier); h.failed(err) || found {
 		return reason.New(reason.CallRepeated, "in entry %d", earlier)
 	}
 	if !h.Charge(c.SignatureWork()) {
@@ -229,26 +230,26 @@ func (f *applier) call(l *ledger.OpEntry, c *ledger.Call, at uint64) error {
 	}
 	if c.Signed != nil {
 		id := ledger.Sum(c.Message(f.st.channel.Channel))
-		f.st.put(ledger.RecordSignedCall, id[:], at)
+		f.st.put(record.KindSignedCall, id[:], at)
 	}
 	if c.Business != "" {
-		f.st.put(ledger.RecordBusiness, ledger.CallKey(ledger.BusinessPrefix(c.Contract, c.Business), at), c.Command)
+		f.st.put(record.KindBusiness, record.CallKey(record.BusinessPrefix(c.Contract, c.Business), at), c.Command)
 	}
 	if len(e.Events) > 0 {
-		f.st.put(ledger.RecordBusiness, ledger.CallKey(ledger.EventsPrefix(c.Contract), at), c.Command)
+		f.st.put(record.KindBusiness, record.CallKey(record.EventsPrefix(c.Contract), at), c.Command)
 	}
 	return nil
 }
 
 // value returns the record of a contract's key. It is the zero record if the key was never written.
-func (s *State) value(name, key string) (v ledger.ValueRecord, err error) {
-	_, err = s.get(ledger.RecordValue, ledger.ContractKey(name, []byte(key)), &v)
+func (s *State) value(name, key string) (v record.Value, err error) {
+	_, err = s.get(record.KindValue, record.ContractKey(name, []byte(key)), &v)
 	return v, err
 }
 
 // write applies a write entry. That entry gets the status good, and the key's previous entry is revoked.
 func (f *applier) write(w *ledger.WriteEntry, at uint64) error {
-	f.st.put(ledger.RecordValue, ledger.ContractKey(w.Contract, w.Key), ledger.ValueRecord{LogIndex: at, Value: w.Value})
+	f.st.put(record.KindValue, record.ContractKey(w.Contract, w.Key), record.Value{LogIndex: at, Value: w.Value})
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
 	if w.Previous != 0 {
 		runs = append(runs, ledger.Run{First: w.Previous, Count: 1, Status: ledger.Revoked})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -12,16 +13,16 @@ import (
 const allCommands = "\x82\xf5\x80"
 
 // callRight returns a service key's right to call a contract. It is the zero record if the key never had one.
-func (s *State) callRight(key ledger.Hash, name string) (r ledger.CallRightRecord, err error) {
-	raw, err := s.raw(ledger.RecordCallRight, ledger.CallRightKey(key, name))
+func (s *State) callRight(key ledger.Hash, name string) (r record.CallRight, err error) {
+	raw, err := s.raw(record.KindCallRight, record.CallRightKey(key, name))
 	if err != nil || raw == nil {
 		return r, err
 	}
 	if string(raw) == allCommands {
-		return ledger.CallRightRecord{Granted: true}, nil
+		return record.CallRight{Granted: true}, nil
 	}
 	if err := ledger.Decode(raw, &r); err != nil {
-		return r, fmt.Errorf("reading a call right: %w: %w", ledger.ErrBadRecord, err)
+		return r, fmt.Errorf("reading a call right: %w: %w", record.ErrBadRecord, err)
 	}
 	return r, nil
 }
@@ -72,8 +73,8 @@ func (f *applier) changeCallRight(c *ledger.CallRightChange) error {
 }
 
 func (f *applier) putCallRight(key ledger.Hash, r ledger.CallRight, granted bool) {
-	f.st.put(ledger.RecordCallRight, ledger.CallRightKey(key, r.Contract),
-		ledger.CallRightRecord{Granted: granted, Commands: append([]string{}, r.Commands...)})
+	f.st.put(record.KindCallRight, record.CallRightKey(key, r.Contract),
+		record.CallRight{Granted: granted, Commands: append([]string{}, r.Commands...)})
 }
 
 // addInitialRights writes the call rights and roles in a key's registration. They are not charged, because an
@@ -85,6 +86,6 @@ func (f *applier) addInitialRights(l *ledger.LineKey) {
 		f.putCallRight(id, r, true)
 	}
 	for _, r := range l.Roles {
-		f.st.put(ledger.RecordRoles, ledger.RolesKey(r.Contract, id, l.Owner), []ledger.Appointment{{Role: r.Role}})
+		f.st.put(record.KindRoles, record.RolesKey(r.Contract, id, l.Owner), []record.Appointment{{Role: r.Role}})
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -55,7 +55,7 @@ func TestLookupByCertID(t *testing.T) {
 		for alg, h := range map[uint8]crypto.Hash{1: crypto.SHA1, 2: crypto.SHA256, 3: crypto.SHA384} {
 			sum := func(b []byte) []byte { d := h.New(); d.Write(b); return d.Sum(nil) }
 			find := func(name, key []byte) (index uint64, found bool, reads int) {
-				index, found, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) {
+				index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) {
 					reads++
 					return x.store.Get(state.Key(kind, key))
 				}, alg, sum(name), sum(key), testkit.Must(profile.Parse(der)).Serial)

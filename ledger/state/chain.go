@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -20,9 +21,9 @@ import (
 // An endorser is the line key, CA or group of admins that takes responsibility for a publication.
 type endorser struct {
 	id   ledger.Hash           // id of the line key or the CA's key; zero for the owner's admins
-	line *ledger.RegisteredKey // the line key, or an equivalent record for a CA or the admins
-	org  *ledger.OrgRecord     // the endorser's organisation
-	ca   *ledger.CARecord      // nil unless the endorser is a CA
+	line *record.RegisteredKey // the line key, or an equivalent record for a CA or the admins
+	org  *record.Org           // the endorser's organisation
+	ca   *record.CA            // nil unless the endorser is a CA
 	// submitter is the line key that signed for a CA-issued certificate instead of the device, or nil.
 	submitter *ledger.LineKey
 	attests   bool // the submitter states that it checked the device's certificate request
@@ -45,7 +46,7 @@ func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Mill
 	case s.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
 		return nil, reason.New(reason.Countersignature, "")
 	}
-	line := &ledger.RegisteredKey{Role: ledger.KeyRoleCA, Owner: ca.Owner, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}}
+	line := &record.RegisteredKey{Role: record.KeyRoleCA, Owner: ca.Owner, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}}
 	return &endorser{id: ca.Key, line: line, org: org, ca: ca}, nil
 }
 
@@ -112,7 +113,7 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 	if !slices.Contains(signers, x.SPKI) {
 		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
 			k := s.registry.keys[id]
-			return k != nil && k.Role == ledger.KeyRoleLine && k.Owner == v.ca.Owner
+			return k != nil && k.Role == record.KeyRoleLine && k.Owner == v.ca.Owner
 		})
 		if i < 0 {
 			return nil, refuse(reason.New(reason.WrongSigners, "neither the certificate's key nor a line key of the CA's owner signed"))

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
@@ -130,15 +131,15 @@ func load(t testing.TB, store state.Loader, entries [][]byte) *state.State {
 }
 
 // edit changes a key's record directly, to reach states that no current operation produces.
-func (x *chain) edit(spki []byte, change func(*ledger.KeyRecord)) {
+func (x *chain) edit(spki []byte, change func(*record.Key)) {
 	x.t.Helper()
 	id := ledger.Sum(spki)
-	k, err := x.head.KeyRecord(id)
+	k, err := x.head.Key(id)
 	if err != nil || k == nil {
 		x.t.Fatal(k, err)
 	}
 	change(k)
-	x.store.Put(map[string][]byte{string(state.Key(ledger.RecordKey, id[:])): k.Encode()})
+	x.store.Put(map[string][]byte{string(state.Key(record.KindKey, id[:])): k.Encode()})
 	x.reload()
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -98,5 +99,5 @@ func (f *applier) channelRestated(c *ledger.Channel, at uint64) error {
 // keepChannel writes the record of an additional channel. The caller must have called cloneRegistry.
 func (f *applier) keepChannel(rec *ledger.FurtherChannel) {
 	f.st.registry.channels[rec.Name] = rec
-	f.st.put(ledger.RecordFurther, rec.ID[:], rec)
+	f.st.put(record.KindFurther, rec.ID[:], rec)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -47,7 +48,7 @@ func channelBody(c *ledger.Channel) []byte { return ledger.EncodeBody(ledger.OpC
 // further returns a channel's record, or nil if there is none.
 func (x *chain) further(id ledger.Hash) *ledger.FurtherChannel {
 	x.t.Helper()
-	raw, err := x.store.Get(state.Key(ledger.RecordFurther, id[:]))
+	raw, err := x.store.Get(state.Key(record.KindFurther, id[:]))
 	if err != nil || raw == nil {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -32,25 +33,25 @@ func (s Supervision) running(id ledger.Hash) error {
 
 // A crashBook holds the crash records that validation needs.
 type crashBook struct {
-	awaited     map[ledger.Hash]ledger.CrashRecord // refusals whose statement is not in the log yet, by transaction id
-	quarantined map[string]ledger.Quarantine       // by organisation id or key id; without the released ones
+	awaited     map[ledger.Hash]record.Crash // refusals whose statement is not in the log yet, by transaction id
+	quarantined map[string]record.Quarantine // by organisation id or key id; without the released ones
 }
 
 func newCrashBook() crashBook {
-	return crashBook{map[ledger.Hash]ledger.CrashRecord{}, map[string]ledger.Quarantine{}}
+	return crashBook{map[ledger.Hash]record.Crash{}, map[string]record.Quarantine{}}
 }
 
 func (b crashBook) clone() crashBook {
 	return crashBook{maps.Clone(b.awaited), maps.Clone(b.quarantined)}
 }
 
-func (b crashBook) setCrash(id ledger.Hash, r ledger.CrashRecord) {
+func (b crashBook) setCrash(id ledger.Hash, r record.Crash) {
 	if b.awaited[id] = r; r.Statement != 0 {
 		delete(b.awaited, id)
 	}
 }
 
-func (b crashBook) setQuarantine(subject []byte, q ledger.Quarantine) {
+func (b crashBook) setQuarantine(subject []byte, q record.Quarantine) {
 	if b.quarantined[string(subject)] = q; q.Released != 0 {
 		delete(b.quarantined, string(subject))
 	}
@@ -63,8 +64,8 @@ func (b crashBook) isQuarantined(subject []byte) bool {
 
 func (s *State) loadCrashes(store Loader) error {
 	book := s.registry.crashes
-	for rec, err := range store.Records(ledger.RecordQuarantine, nil) {
-		var q ledger.Quarantine
+	for rec, err := range store.Records(record.KindQuarantine, nil) {
+		var q record.Quarantine
 		if err == nil {
 			err = ledger.Decode(rec.Value, &q)
 		}
@@ -73,7 +74,7 @@ func (s *State) loadCrashes(store Loader) error {
 		}
 		book.setQuarantine(rec.Key, q)
 	}
-	return load(store, ledger.RecordCrash, len(ledger.Hash{}), func(k []byte, v *ledger.CrashRecord) { book.setCrash(ledger.Hash(k), *v) })
+	return load(store, record.KindCrash, len(ledger.Hash{}), func(k []byte, v *record.Crash) { book.setCrash(ledger.Hash(k), *v) })
 }
 
 // withoutBodies returns a copy of a transaction whose operations are all missing. A refused transaction is checked in
@@ -93,18 +94,18 @@ func crashed(codes []reason.Code) bool {
 // such transactions are then restricted.
 func (f *applier) quarantine(env *ledger.Envelope) {
 	r, at := f.cloneRegistry(), f.st.Size()
-	f.putCrash(env.ID, ledger.CrashRecord{Height: f.head.Height, Block: f.headHash, LogIndex: at})
+	f.putCrash(env.ID, record.Crash{Height: f.head.Height, Block: f.headHash, LogIndex: at})
 	if !r.hasRegisteredSigner(&env.Tx) {
-		f.putQuarantine(unregisteredKeys(), ledger.Quarantine{LogIndex: at})
+		f.putQuarantine(unregisteredKeys(), record.Quarantine{LogIndex: at})
 	}
 	for _, id := range env.Tx.Signers {
 		k := r.signer(id)
 		if k == nil {
 			continue
 		}
-		f.putQuarantine(k.Owner[:], ledger.Quarantine{LogIndex: at})
-		if env.Tx.Work == 0 && k.Role != ledger.KeyRoleGovernance {
-			f.putQuarantine(id[:], ledger.Quarantine{LogIndex: at})
+		f.putQuarantine(k.Owner[:], record.Quarantine{LogIndex: at})
+		if env.Tx.Work == 0 && k.Role != record.KeyRoleGovernance {
+			f.putQuarantine(id[:], record.Quarantine{LogIndex: at})
 		}
 	}
 }
@@ -117,15 +118,15 @@ func (r *registry) hasRegisteredSigner(tx *ledger.Tx) bool {
 }
 
 // putCrash writes a crash record. The caller must have called cloneRegistry.
-func (f *applier) putCrash(id ledger.Hash, r ledger.CrashRecord) {
+func (f *applier) putCrash(id ledger.Hash, r record.Crash) {
 	f.st.registry.crashes.setCrash(id, r)
-	f.st.put(ledger.RecordCrash, id[:], r)
+	f.st.put(record.KindCrash, id[:], r)
 }
 
 // putQuarantine writes a quarantine record. The caller must have called cloneRegistry.
-func (f *applier) putQuarantine(subject []byte, q ledger.Quarantine) {
+func (f *applier) putQuarantine(subject []byte, q record.Quarantine) {
 	f.st.registry.crashes.setQuarantine(subject, q)
-	f.st.put(ledger.RecordQuarantine, subject, q)
+	f.st.put(record.KindQuarantine, subject, q)
 }
 
 // checkQuarantine refuses an operation that one of its signers may not make during a quarantine. Revocations are always
@@ -146,7 +147,7 @@ func (r *registry) checkQuarantine(tx *ledger.Tx, body []byte, args any) *reason
 		if k == nil || !r.crashes.isQuarantined(k.Owner[:]) {
 			continue
 		}
-		if tx.Work > 0 || mayRunCode(args) || k.Role != ledger.KeyRoleGovernance && r.hasQuarantinedKey(k.Owner) {
+		if tx.Work > 0 || mayRunCode(args) || k.Role != record.KeyRoleGovernance && r.hasQuarantinedKey(k.Owner) {
 			return reason.New(reason.Quarantined, "key %x", id)
 		}
 	}
@@ -242,8 +243,8 @@ func (s *State) awaitsFor(id ledger.Hash, a *ledger.CrashStatement) bool {
 }
 
 // AwaitedCrashes returns the refusals whose statement is not in the log yet, oldest first.
-func (s *State) AwaitedCrashes() []ledger.CrashRecord {
-	return slices.SortedFunc(maps.Values(s.registry.crashes.awaited), func(a, b ledger.CrashRecord) int { return cmp.Compare(a.LogIndex, b.LogIndex) })
+func (s *State) AwaitedCrashes() []record.Crash {
+	return slices.SortedFunc(maps.Values(s.registry.crashes.awaited), func(a, b record.Crash) int { return cmp.Compare(a.LogIndex, b.LogIndex) })
 }
 
 // neverExpires reports whether tx is a quorum's statement that the log awaits. It must get into the log however long

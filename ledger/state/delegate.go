@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -13,7 +14,7 @@ import (
 // so the delegated part belongs only to the delegate until the delegation ends.
 
 // activeNamespace returns the namespace with the given id, or nil if it is unknown or has ended.
-func (r *registry) activeNamespace(id ledger.OrgID) *ledger.NamespaceRecord {
+func (r *registry) activeNamespace(id ledger.OrgID) *record.GrantedNamespace {
 	if n := r.namespaces[id]; n != nil && n.Ended == 0 {
 		return n
 	}
@@ -115,7 +116,7 @@ func (f *applier) foldDelegation(l *ledger.OpEntry, n *ledger.Namespace, at uint
 	}
 	f.cloneRegistry()
 	by := f.st.registry.namespaces[*n.Parent].Owner
-	f.putNamespace(id, &ledger.NamespaceRecord{Namespace: *n, LogIndex: at, Delegator: &by})
+	f.putNamespace(id, &record.GrantedNamespace{Namespace: *n, LogIndex: at, Delegator: &by})
 	return nil
 }
 
@@ -189,13 +190,13 @@ func (f *applier) changeNamespace(c *ledger.NamespaceChange, at uint64) {
 }
 
 // putNamespace writes a namespace to the registry and the state.
-func (f *applier) putNamespace(id ledger.OrgID, rec *ledger.NamespaceRecord) {
+func (f *applier) putNamespace(id ledger.OrgID, rec *record.GrantedNamespace) {
 	f.st.registry.add(id, rec)
-	f.st.put(ledger.RecordNamespace, id[:], rec)
+	f.st.put(record.KindNamespace, id[:], rec)
 }
 
 // add adds a namespace to the registry, and updates the index of names and its parent's list of delegations.
-func (r *registry) add(id ledger.OrgID, rec *ledger.NamespaceRecord) {
+func (r *registry) add(id ledger.OrgID, rec *record.GrantedNamespace) {
 	r.namespaces[id] = rec
 	for _, key := range nameKeys(&rec.Namespace) {
 		setListed(r.named, key, id, rec.Ended == 0)

@@ -198,7 +198,7 @@ func TestTransferAndEndNamespaceByVote(t *testing.T) {
 	if again := x.one(ledgertest.Publish(old), "acme-cells/line-9"); again.Code != reason.AlreadyPublished || again.LogIndex != v.LogIndex {
 		t.Errorf("published before: %+v", again)
 	}
-	k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/old")))
+	k, err := x.head.Key(ledger.Sum(x.c.SPKI("device/old")))
 	if err != nil || k.Certificates[0].Status != ledger.Good || k.Certificates[0].Endorser != ledger.Sum(x.c.SPKI("acme-cells/line-9")) {
 		t.Errorf("the old entry is %+v (%v)", k, err)
 	}

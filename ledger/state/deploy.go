@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -52,7 +53,7 @@ func (a author) recorded(e *ledger.Effects) bool {
 }
 
 // made reports whether the author made a proposal.
-func (a author) made(p *ledger.ProposalRecord) bool {
+func (a author) made(p *record.Proposal) bool {
 	if a.organisation != nil {
 		return sameOrganisation(a.organisation, p.Organisation)
 	}
@@ -85,7 +86,7 @@ func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, er
 
 func (f *applier) source(a *ledger.Source, e *ledger.Effects) error {
 	id := ledger.Sum(a.Text)
-	f.st.put(ledger.RecordSource, id[:], a)
+	f.st.put(record.KindSource, id[:], a)
 	if f.head.Height == 0 {
 		return nil
 	}
@@ -141,32 +142,32 @@ func deployKind(d *ledger.Deploy) kind {
 // deploy checks a deployment against the current state and applies it. It compiles nothing. An error means that the
 // store failed.
 func (f *applier) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error) {
-	record, err := ledger.ReadContract(f.st.raw, d.Name)
+	rec, err := record.ReadContract(f.st.raw, d.Name)
 	if err != nil {
 		return nil, err
 	}
 	next := uint64(1)
-	if record != nil {
-		next = record.Version + 1
+	if rec != nil {
+		next = rec.Version + 1
 	}
 	switch {
-	case len(d.Parts) == 0 && record == nil:
+	case len(d.Parts) == 0 && rec == nil:
 		return reason.New(reason.UnknownContract, "%s", d.Name), nil
-	case len(d.Parts) == 0 && record.Paused == d.Paused, len(d.Parts) > 0 && d.Version != next:
+	case len(d.Parts) == 0 && rec.Paused == d.Paused, len(d.Parts) > 0 && d.Version != next:
 		return reason.New(reason.ContractChanged, "%s", d.Name), nil
 	case len(d.Parts) == 0:
-		record.Paused = d.Paused
+		rec.Paused = d.Paused
 	default:
-		source, err := ledger.ReadSource(f.st.raw, d.Parts)
+		source, err := record.ReadSource(f.st.raw, d.Parts)
 		if err != nil {
 			return nil, err
 		}
 		if source == nil {
 			return reason.New(reason.UnknownSource, "%s", d.Name), nil
 		}
-		record = &ledger.ContractRecord{Deploy: *d, Code: ledger.Sum(source), LogIndex: by.logIndex, Decision: by.decision}
+		rec = &record.Contract{Deploy: *d, Code: ledger.Sum(source), LogIndex: by.logIndex, Decision: by.decision}
 	}
-	f.st.put(ledger.RecordContract, ledger.ContractKey(d.Name, nil), record)
+	f.st.put(record.KindContract, record.ContractKey(d.Name, nil), rec)
 	return nil, nil
 }
 
@@ -188,7 +189,7 @@ func (s *State) compileContracts(p *ledger.Propose, facts Facts) (*reason.Error,
 		if !ok || len(d.Parts) == 0 {
 			continue
 		}
-		source, err := ledger.ReadSource(s.raw, d.Parts)
+		source, err := record.ReadSource(s.raw, d.Parts)
 		if err != nil {
 			return nil, err
 		}

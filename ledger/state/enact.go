@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,7 +30,7 @@ func quorum(m *ledger.MemberSet) uint64   { return m.Quorum }
 func majority(m *ledger.MemberSet) uint64 { return uint64(len(m.Members))/2 + 1 }
 
 // kindOf returns how an operation is decided in the current state. It reports false if members do not vote on it.
-func (r *registry) kindOf(args any, m *ledger.MemberSet, c *ledger.ChannelRecord) (kind, bool) {
+func (r *registry) kindOf(args any, m *ledger.MemberSet, c *record.Channel) (kind, bool) {
 	switch a := args.(type) {
 	case *ledger.Organisation:
 		// An observer receives no privileges that others rely on.
@@ -85,7 +86,7 @@ type ballot struct {
 }
 
 // ballotOf returns the requirements of a proposal.
-func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *ledger.ChannelRecord) (ballot, *reason.Error) {
+func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *record.Channel) (ballot, *reason.Error) {
 	var b ballot
 	for _, raw := range p.Bodies {
 		_, args, err := ledger.ParseBody(raw)
@@ -112,7 +113,7 @@ func reasonOf(err error) *reason.Error {
 
 // enact applies all operations of a proposal in order. If one is refused, it applies none and returns the reason. An
 // error means that the store failed.
-func (f *applier) enact(p *ledger.ProposalRecord, by provenance) (*reason.Error, error) {
+func (f *applier) enact(p *record.Proposal, by provenance) (*reason.Error, error) {
 	e := &enactment{applier: f.fork(len(p.Bodies)), seed: ledger.ProposalSeed(p.Nonce, p.Member), by: by, rec: p}
 	e.cloneRegistry()
 	for i, raw := range p.Bodies {
@@ -129,7 +130,7 @@ type enactment struct {
 	*applier
 	seed ledger.Hash
 	by   provenance
-	rec  *ledger.ProposalRecord // its State is zero in the dry run of a new proposal
+	rec  *record.Proposal // its State is zero in the dry run of a new proposal
 }
 
 // operation checks one operation against the current state and applies it.
@@ -277,7 +278,7 @@ func (f *applier) enactDue() error {
 
 // delayTooShort reports whether a waiting proposal now grants privileges but was delayed for less than the minimum.
 // This happens if it granted nothing new when it was approved, and those privileges have since been removed.
-func (f *applier) delayTooShort(p *ledger.ProposalRecord) (bool, error) {
+func (f *applier) delayTooShort(p *record.Proposal) (bool, error) {
 	c := &f.st.channel
 	if p.Delay >= c.Delay {
 		return false, nil
@@ -291,13 +292,13 @@ func (f *applier) delayTooShort(p *ledger.ProposalRecord) (bool, error) {
 }
 
 // failShortDelay fails a proposal that would grant privileges too early. The caller must have called cloneRegistry.
-func (f *applier) failShortDelay(index uint64, rec ledger.ProposalRecord) {
+func (f *applier) failShortDelay(index uint64, rec record.Proposal) {
 	rec.State, rec.Height, rec.Code = ledger.ProposalFailed, f.head.Height, reason.DelayTooShort
 	f.putProposal(index, &rec)
 }
 
 // takeEffect enacts an approved proposal, or records why it failed.
-func (f *applier) takeEffect(index uint64, rec ledger.ProposalRecord) error {
+func (f *applier) takeEffect(index uint64, rec record.Proposal) error {
 	refusal, err := f.enact(&rec, provenance{index, rec.LogIndex})
 	if err != nil {
 		return err

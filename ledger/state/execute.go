@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -436,7 +437,7 @@ const maxSelfSigned = 16
 //     signerKey returns the reason.
 func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, facts Facts) ([]byte, *reason.Error, error) {
 	if k := s.registry.signer(id); k != nil {
-		if _, in := s.registry.newestSet().governance[id]; k.Role == ledger.KeyRoleGovernance && !in {
+		if _, in := s.registry.newestSet().governance[id]; k.Role == record.KeyRoleGovernance && !in {
 			return nil, nil, nil // the member has left or replaced this key
 		}
 		return k.SPKI, nil, nil
@@ -503,7 +504,7 @@ func ownKey(args any) (spki []byte, target ledger.Hash) {
 // unproven identity may sign those that name its record. Any other published key may only revoke.
 func (s *State) maySign(key, target ledger.Hash, body []byte) (bool, error) {
 	for _, id := range []ledger.Hash{key, target} {
-		if k, err := s.KeyRecord(id); err != nil || k != nil && k.KeyID == key {
+		if k, err := s.Key(id); err != nil || k != nil && k.KeyID == key {
 			return err == nil, err
 		}
 	}

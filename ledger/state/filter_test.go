@@ -87,7 +87,7 @@ func TestLoadFilterLater(t *testing.T) {
 	findBoth := func(when string) {
 		t.Helper()
 		for _, name := range []string{"device/ACME-1", "device/ACME-2"} {
-			if k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI(name))); k == nil {
+			if k, err := x.head.Key(ledger.Sum(x.c.SPKI(name))); k == nil {
 				t.Errorf("%s: the key of %s is missing: %v", when, name, err)
 			}
 		}

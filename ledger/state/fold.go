@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -128,10 +129,10 @@ func (f *applier) transaction(env *ledger.Envelope, codes []reason.Code, raw []b
 	if f.st.Size() == 0 {
 		f.st.channel.Channel = env.ID
 	}
-	f.st.put(ledger.RecordTx, env.ID[:], ledger.TxRecord{LogIndex: f.st.Size(), Height: f.head.Height})
+	f.st.put(record.KindTx, env.ID[:], record.Tx{LogIndex: f.st.Size(), Height: f.head.Height})
 	for i, c := range codes {
 		if !c.OK() {
-			f.st.put(ledger.RecordRefusal, ledger.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), ledger.Refusal{Code: c})
+			f.st.put(record.KindRefusal, record.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), record.Refusal{Code: c})
 		}
 	}
 	if crashed(codes) {
@@ -251,10 +252,10 @@ func (f *applier) publish(l *ledger.OpEntry, p *ledger.Publish, x *Examined, at 
 		if k, err = f.newKeyRecord(x.SPKI, e); err != nil {
 			return err
 		}
-		f.st.write(ledger.RecordDevice, e.Device[:], ledger.DeviceRecord{LogIndex: at}.Encode())
+		f.st.write(record.KindDevice, e.Device[:], record.Device{LogIndex: at}.Encode())
 	}
 	switch {
-	case k.Owner != *e.Owner || k.Device != *e.Device || len(k.Certificates) >= ledger.MaxCertificatesPerKey:
+	case k.Owner != *e.Owner || k.Device != *e.Device || len(k.Certificates) >= record.MaxCertificatesPerKey:
 		return fmt.Errorf("%w: the key has another owner or device, or too many certificates", ErrBadEntries)
 	case k.Retired || k.Successor != nil:
 		return fmt.Errorf("%w: the publication's key is retired or superseded", ErrBadEntries)
@@ -266,20 +267,20 @@ func (f *applier) publish(l *ledger.OpEntry, p *ledger.Publish, x *Examined, at 
 
 // certify adds the certificate published at a log index to its key's record, indexes it, and counts it against the
 // quotas. issuer is the issuer's public key.
-func (f *applier) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
+func (f *applier) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
-	info := ledger.CertificateInfo{LogIndex: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
-		EntryStatus: ledger.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
+	info := record.CertificateInfo{LogIndex: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
 	counted := [][]byte{e.Owner[:]}
 	if e.Endorser != nil {
 		info.Endorser, counted = *e.Endorser, [][]byte{e.Endorser[:], e.Owner[:]}
 	}
 	k.Certificates = append(k.Certificates, info)
-	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
+	f.st.write(record.KindKey, k.ID[:], k.Encode())
 	if k.Unproven() {
-		f.st.put(ledger.RecordUnprovenDER, info.DER[:], k.ID)
+		f.st.put(record.KindUnprovenDER, info.DER[:], k.ID)
 	}
-	rec := ledger.PublicationRecord{LogIndex: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
+	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
 		Endorser: info.Endorser, Published: e.Time, NotAfter: info.NotAfter}
 	if e.Batch != nil {
 		rec.Batch = e.Batch[:]
@@ -287,7 +288,7 @@ func (f *applier) certify(k *ledger.KeyRecord, e *ledger.Effects, x *Examined, i
 			return err
 		}
 	}
-	f.st.write(ledger.RecordPublication, ledger.PublicationKey(at), rec.Encode())
+	f.st.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
 	if err := f.certIDs(cert, issuer, at); err != nil {
 		return err
 	}
@@ -324,9 +325,9 @@ func (f *applier) certIDs(cert *profile.Certificate, issuer []byte, at uint64) e
 	if cert.SharesSerialNumber() {
 		return nil // OCSP must not answer for one device with the status of another.
 	}
-	records, err := ledger.NewCertIDRecords(f.st.raw, cert.Issuer, issuer, cert.Serial, at)
+	records, err := record.NewCertIDs(f.st.raw, cert.Issuer, issuer, cert.Serial, at)
 	for _, r := range records {
-		f.st.write(ledger.RecordCertID, r.Key, r.Value)
+		f.st.write(record.KindCertID, r.Key, r.Value)
 	}
 	return err
 }
@@ -336,12 +337,12 @@ func (f *applier) certIDs(cert *profile.Certificate, issuer []byte, at uint64) e
 func (s *State) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
 	const sha256ID = 2
 	name, key := ledger.Sum(cert.Issuer), ledger.Sum(issuer)
-	_, taken, err := ledger.FindCertID(s.raw, sha256ID, name[:], key[:], cert.Serial)
+	_, taken, err := record.FindCertID(s.raw, sha256ID, name[:], key[:], cert.Serial)
 	return taken, err
 }
 
 func (f *applier) statusChange(l *ledger.OpEntry, c *ledger.StatusChange, at uint64) error {
-	k, err := f.st.KeyRecord(c.Target)
+	k, err := f.st.Key(c.Target)
 	if err != nil {
 		return err
 	}
@@ -365,7 +366,7 @@ func (f *applier) statusChange(l *ledger.OpEntry, c *ledger.StatusChange, at uin
 }
 
 // applyChange writes the statuses that e.Runs lists into a key's record.
-func (f *applier) applyChange(k *ledger.KeyRecord, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
+func (f *applier) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
 	if blocklists(c) {
 		k.Blocklisted = true
 	}
@@ -391,25 +392,25 @@ func (f *applier) applyChange(k *ledger.KeyRecord, c *ledger.StatusChange, e *le
 			case endsWithKey(k, t, c):
 				by = ledger.BySelf
 			}
-			*t.EntryStatus = ledger.EntryStatus{Status: r.Status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: by}
+			*t.EntryStatus = record.EntryStatus{Status: r.Status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: by}
 			if r.Status == ledger.Good {
 				t.Reason, t.Authority = 0, 0
 			}
 		}
 	}
-	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
+	f.st.write(record.KindKey, k.ID[:], k.Encode())
 }
 
 // keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended
 // it. This stops an owner from evading the suspension by blocklisting the key and rekeying the device.
-func keepsQuorum(k *ledger.KeyRecord, t target, to ledger.Status) bool {
+func keepsQuorum(k *record.Key, t target, to ledger.Status) bool {
 	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && to == ledger.Revoked &&
 		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
 }
 
 // endsWithKey reports whether an activation ends only because its key is blocklisted, or its identity revoked. That is
 // no decision against the operator, so the operator may activate the device again once it has a new key.
-func endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
+func endsWithKey(k *record.Key, t target, c *ledger.StatusChange) bool {
 	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && c.Action == ledger.Revoke && c.Scope != ledger.ScopeCustody
 }
 
@@ -417,13 +418,13 @@ func endsWithKey(k *ledger.KeyRecord, t target, c *ledger.StatusChange) bool {
 func (f *applier) changed(runs []ledger.Run, at uint64) {
 	for _, r := range runs { // each run has one entry
 		if r.First != at {
-			f.st.put(ledger.RecordChange, ledger.ChangeKey(r.First, at), ledger.Change{Status: r.Status})
+			f.st.put(record.KindChange, record.ChangeKey(r.First, at), record.Change{Status: r.Status})
 		}
 	}
 }
 
 // checkRuns checks that each run names one target of the status change, in order, with the status that the action sets.
-func checkRuns(runs []ledger.Run, k *ledger.KeyRecord, c *ledger.StatusChange) error {
+func checkRuns(runs []ledger.Run, k *record.Key, c *ledger.StatusChange) error {
 	to := c.Action.Status()
 	changed := targets(k, c)
 	i := 0
@@ -482,8 +483,8 @@ func (f *applier) epoch(e *ledger.Epoch, raw []byte) error {
 	f.beginMembers()
 	c := &f.st.channel
 	c.Log, c.Height, c.Header, c.View, c.Time, c.Size = f.head.Log, f.head.Height, f.headHash, f.head.View, f.head.Time, f.st.Size()
-	f.st.put(ledger.RecordHeight, Uint64Key(f.head.Height),
-		ledger.BlockRecord{First: f.first, Epoch: at, Header: f.headHash, Time: f.head.Time})
-	f.st.put(ledger.RecordChannel, nil, *c)
+	f.st.put(record.KindHeight, Uint64Key(f.head.Height),
+		record.Block{First: f.first, Epoch: at, Header: f.headHash, Time: f.head.Time})
+	f.st.put(record.KindChannel, nil, *c)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -274,7 +275,7 @@ func TestLoadRejectsInconsistentRecords(t *testing.T) {
 		f.Append(tlog.LeafHash(l))
 	}
 	for name, damage := range map[string]func(*ledgertest.MemStore){
-		"no channel":   func(s *ledgertest.MemStore) { s.Delete(ledger.RecordChannel, nil) },
+		"no channel":   func(s *ledgertest.MemStore) { s.Delete(record.KindChannel, nil) },
 		"another size": func(s *ledgertest.MemStore) { f.Append(ledger.Hash{}) },
 		"short chunk":  func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"c" + string(state.Uint64Key(0)): {1}}) },
 		"chunk out of range": func(s *ledgertest.MemStore) {

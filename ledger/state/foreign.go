@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -13,7 +14,7 @@ import (
 // can follow the vendor's CRL and a stolen service key does no lasting damage.
 
 // maxPerServiceKey limits the entries of one service key in a foreign record, so that a stolen key cannot fill it.
-const maxPerServiceKey = ledger.MaxCertificatesPerKey / 4
+const maxPerServiceKey = record.MaxCertificatesPerKey / 4
 
 // foreign validates the publication of a foreign device.
 func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e *ledger.Effects) (*outcome, error) {
@@ -35,7 +36,7 @@ func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if len(slices.DeleteFunc(slices.Clone(k.Certificates), func(c ledger.CertificateInfo) bool { return c.Endorser != service })) >= maxPerServiceKey {
+	if len(slices.DeleteFunc(slices.Clone(k.Certificates), func(c record.CertificateInfo) bool { return c.Endorser != service })) >= maxPerServiceKey {
 		return refuse(reason.New(reason.TooManyCertificates, "")), nil
 	}
 	if refused, err := val.quota(&service, s.registry.keys[service], org); refused != nil || err != nil {
@@ -49,7 +50,7 @@ func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e
 
 // foreignRecord returns the record that takes the publication of a foreign device, or why there can be none. Apart from
 // the key's own report of a compromise, it considers only the same operator's foreign records.
-func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*ledger.KeyRecord, *reason.Error, error) {
+func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*record.Key, *reason.Error, error) {
 	key, device := ledger.Sum(a.SPKI), a.Device()
 	uses, err := s.unprovenKey(key)
 	if err != nil || uses.Blocklisted {
@@ -63,13 +64,13 @@ func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*ledger.Key
 	if refusal, err := s.foreignNameFree(device, key, now); refusal != nil || err != nil {
 		return nil, refusal, err
 	}
-	k, err := s.KeyRecord(a.ID())
+	k, err := s.Key(a.ID())
 	switch {
 	case k == nil:
-		k = &ledger.KeyRecord{ID: a.ID(), KeyID: key, Owner: a.Operator, Device: device, Foreign: a.Vendor}
+		k = &record.Key{ID: a.ID(), KeyID: key, Owner: a.Operator, Device: device, Foreign: a.Vendor}
 	case k.Blocklisted:
 		return nil, reason.New(reason.KeyBlocklisted, ""), nil
-	case len(k.Certificates) >= ledger.MaxCertificatesPerKey:
+	case len(k.Certificates) >= record.MaxCertificatesPerKey:
 		return nil, reason.New(reason.TooManyCertificates, ""), nil
 	}
 	return k, nil, err
@@ -78,7 +79,7 @@ func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*ledger.Key
 // foreignKeyFree checks that the operator's newest foreign record of a key allows another publication. It does if a
 // service key revoked it, or if the service key that published it was revoked in bulk.
 func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
-	k, err := s.KeyRecord(id)
+	k, err := s.Key(id)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +94,7 @@ func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
 	case last.Status != ledger.Revoked:
 		code = reason.KeyOfAnotherDevice
 	case last.Authority == ledger.ByLineKey ||
-		slices.ContainsFunc(s.registry.bulkRevocations(last.Endorser[:]), func(c ledger.BulkRevocationRecord) bool { return c.LogIndex == last.Cause }):
+		slices.ContainsFunc(s.registry.bulkRevocations(last.Endorser[:]), func(c record.BulkRevocation) bool { return c.LogIndex == last.Cause }):
 		return nil, nil
 	default:
 		code = reason.AlreadyRevoked
@@ -104,15 +105,15 @@ func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
 // foreignNameFree checks that a foreign device is not retired, and that no other key still has its name or a live
 // operator certificate under it.
 func (s *State) foreignNameFree(device, key ledger.Hash, now ledger.Millis) (*reason.Error, error) {
-	var d ledger.DeviceRecord
-	if found, err := s.get(ledger.RecordDevice, device[:], &d); err != nil || !found {
+	var d record.Device
+	if found, err := s.get(record.KindDevice, device[:], &d); err != nil || !found {
 		return nil, err
 	}
-	p, err := ledger.ReadPublication(s.raw, d.LogIndex)
+	p, err := record.ReadPublication(s.raw, d.LogIndex)
 	if err != nil {
 		return nil, err
 	}
-	k, err := s.KeyRecord(p.Key)
+	k, err := s.Key(p.Key)
 	switch {
 	case err != nil:
 		return nil, err
@@ -146,19 +147,19 @@ func (f *applier) foreign(e *ledger.Effects, a *ledger.Foreign, at uint64) error
 		return err
 	}
 	userOf(&uses, a.Operator).Foreign = &k.ID
-	k.Certificates = append(k.Certificates, ledger.CertificateInfo{LogIndex: at, Published: e.Time,
-		EntryStatus: ledger.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}})
-	rec := ledger.PublicationRecord{LogIndex: at, Key: k.ID, Owner: k.Owner, Device: k.Device, Endorser: *e.Endorser, Published: e.Time,
+	k.Certificates = append(k.Certificates, record.CertificateInfo{LogIndex: at, Published: e.Time,
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}})
+	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: k.Owner, Device: k.Device, Endorser: *e.Endorser, Published: e.Time,
 		NotAfter: notAfter(a.Identity())}
-	f.st.put(ledger.RecordUnprovenKey, k.KeyID[:], uses)
-	f.st.write(ledger.RecordKey, k.ID[:], k.Encode())
-	f.st.write(ledger.RecordDevice, k.Device[:], ledger.DeviceRecord{LogIndex: at}.Encode())
-	f.st.write(ledger.RecordPublication, ledger.PublicationKey(at), rec.Encode())
+	f.st.put(record.KindUnprovenKey, k.KeyID[:], uses)
+	f.st.write(record.KindKey, k.ID[:], k.Encode())
+	f.st.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())
+	f.st.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
 	return f.count([][]byte{e.Endorser[:], k.Owner[:]}, e.Time, at)
 }
 
 // serviceRevokes reports whether a status change is the revocation of a foreign device by its operator's service key.
-func (s *State) serviceRevokes(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange, now ledger.Millis) bool {
+func (s *State) serviceRevokes(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
 	if k.Foreign == "" || c.Action != ledger.Revoke || c.Scope != ledger.ScopeCertificate || blocklists(c) {
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -92,8 +93,8 @@ func TestForeignDeviceLifecycle(t *testing.T) {
 	x.publishForeign(reason.DeviceRetired, x.foreign("op-one", "OUT-1", "third"), serviceOne)
 }
 
-func (x *operatorChain) foreignRecord(a *ledger.Foreign) *ledger.KeyRecord {
-	k, err := x.head.KeyRecord(a.ID())
+func (x *operatorChain) foreignRecord(a *ledger.Foreign) *record.Key {
+	k, err := x.head.Key(a.ID())
 	if err != nil || k == nil {
 		x.t.Fatalf("%s has no record (%v)", a.Name(), err)
 	}
@@ -127,7 +128,7 @@ func TestBulkRevocationOfTheServiceKeyReachesForeignDevices(t *testing.T) {
 func TestStolenServiceKeyCannotFillAForeignRecord(t *testing.T) {
 	x := startOperators(t, nil)
 	a := x.foreign("op-one", "OUT-1", "out")
-	for range ledger.MaxCertificatesPerKey / 4 {
+	for range record.MaxCertificatesPerKey / 4 {
 		index := x.publishForeign(reason.Accepted, a, serviceOne)
 		x.wantAccepted(changeForeign(a, on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)), serviceOne)
 	}

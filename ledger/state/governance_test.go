@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -60,20 +61,20 @@ func vote(index uint64, digest ledger.Hash, c ledger.Choice) []byte {
 }
 
 // record returns a proposal's record.
-func (x *chain) record(index uint64) ledger.ProposalRecord {
+func (x *chain) record(index uint64) record.Proposal {
 	x.t.Helper()
-	raw, err := x.store.Get(state.Key(ledger.RecordProposal, state.Uint64Key(index)))
+	raw, err := x.store.Get(state.Key(record.KindProposal, state.Uint64Key(index)))
 	if err != nil || raw == nil {
 		x.t.Fatalf("no proposal at %d (%v)", index, err)
 	}
-	var p ledger.ProposalRecord
+	var p record.Proposal
 	if err := ledger.Decode(raw, &p); err != nil {
 		x.t.Fatal(err)
 	}
 	return p
 }
 
-func (x *chain) wantState(index uint64, want ledger.ProposalState) ledger.ProposalRecord {
+func (x *chain) wantState(index uint64, want ledger.ProposalState) record.Proposal {
 	x.t.Helper()
 	p := x.record(index)
 	if p.State != want {
@@ -219,9 +220,9 @@ func TestLineKeyRefusals(t *testing.T) {
 }
 
 // granted returns an organisation's record, and the log indexes of the proposal and the vote that admitted it.
-func (x *chain) granted(id ledger.OrgID) (rec ledger.OrgRecord, by [2]uint64) {
+func (x *chain) granted(id ledger.OrgID) (rec record.Org, by [2]uint64) {
 	x.t.Helper()
-	raw, err := x.store.Get(state.Key(ledger.RecordOrg, id[:]))
+	raw, err := x.store.Get(state.Key(record.KindOrg, id[:]))
 	if err == nil {
 		err = ledger.Decode(raw, &rec)
 	}
@@ -235,8 +236,8 @@ func (x *chain) granted(id ledger.OrgID) (rec ledger.OrgRecord, by [2]uint64) {
 func (x *chain) namespaces(name string) (ids []ledger.OrgID) {
 	x.t.Helper()
 	owner := organisation(x.t, x, name)
-	for rec, err := range x.store.Records(ledger.RecordNamespace, nil) {
-		var n ledger.NamespaceRecord
+	for rec, err := range x.store.Records(record.KindNamespace, nil) {
+		var n record.GrantedNamespace
 		if err != nil {
 			x.t.Fatal(err)
 		}

@@ -76,7 +76,7 @@ func (h *history) body(who []string) []byte {
 	}
 	if c.Scope == ledger.ScopeCertificate {
 		index := uint64(h.rng.IntN(200))
-		if k, err := h.head.KeyRecord(c.Target); err == nil && k != nil && h.rng.IntN(10) > 0 {
+		if k, err := h.head.Key(c.Target); err == nil && k != nil && h.rng.IntN(10) > 0 {
 			info := k.Certificates[h.rng.IntN(len(k.Certificates))]
 			index = info.LogIndex
 			if h.rng.IntN(4) == 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -34,21 +35,21 @@ func (h *host) failed(err error) bool {
 }
 
 // open reads the record of the contract and puts its parameters in the context.
-func (h *host) open() (*ledger.ContractRecord, *reason.Error) {
-	record, err := ledger.ReadContract(h.st.raw, h.context.Contract)
-	if h.failed(err) || record == nil {
+func (h *host) open() (*record.Contract, *reason.Error) {
+	rec, err := record.ReadContract(h.st.raw, h.context.Contract)
+	if h.failed(err) || rec == nil {
 		return nil, reason.New(reason.UnknownContract, "%s", h.context.Contract)
 	}
-	h.context.Parameters = record.Parameters
-	return record, nil
+	h.context.Parameters = rec.Parameters
+	return rec, nil
 }
 
 // load compiles a deployed contract. Only a contract from genesis can fail to compile.
-func (h *host) load(record *ledger.ContractRecord, facts Facts) (contract.Contract, *reason.Error) {
-	code, err := facts.Contract(record.Name, record.Code, func() ([]byte, error) {
-		source, err := ledger.ReadSource(h.st.raw, record.Parts)
+func (h *host) load(rec *record.Contract, facts Facts) (contract.Contract, *reason.Error) {
+	code, err := facts.Contract(rec.Name, rec.Code, func() ([]byte, error) {
+		source, err := record.ReadSource(h.st.raw, rec.Parts)
 		if err == nil && source == nil {
-			err = fmt.Errorf("%w: the source of contract %s is missing", ledger.ErrBadRecord, record.Name)
+			err = fmt.Errorf("%w: the source of contract %s is missing", record.ErrBadRecord, rec.Name)
 		}
 		return source, err
 	})
@@ -130,7 +131,7 @@ func (h *host) Organisation(name string) *contract.Organisation {
 	return &contract.Organisation{Name: name, Kinds: ledger.RoleNames(o.Roles), Active: h.st.active(id)}
 }
 
-func (s *State) organisationNamed(name string) (ledger.OrgID, *ledger.OrgRecord) {
+func (s *State) organisationNamed(name string) (ledger.OrgID, *record.Org) {
 	for id, o := range s.registry.orgs {
 		if o.Name == name { // names are unique, so the order of the map does not matter
 			return id, o
@@ -157,8 +158,8 @@ func (h *host) Device(id [32]byte) *contract.Device {
 }
 
 // identity returns the record of a device's identity key, or nil. A key with many certificates costs more to read.
-func (h *host) identity(id ledger.Hash) *ledger.KeyRecord {
-	k, err := h.st.KeyRecord(id)
+func (h *host) identity(id ledger.Hash) *record.Key {
+	k, err := h.st.Key(id)
 	if h.failed(err) || k == nil {
 		return nil
 	}
@@ -175,14 +176,14 @@ func notAfter(cert *profile.Certificate) ledger.Millis {
 }
 
 // hasCurrentCertificate reports whether a key has a certificate that is good and has not expired.
-func hasCurrentCertificate(k *ledger.KeyRecord, now ledger.Millis) bool {
-	return slices.ContainsFunc(k.Certificates, func(c ledger.CertificateInfo) bool {
+func hasCurrentCertificate(k *record.Key, now ledger.Millis) bool {
+	return slices.ContainsFunc(k.Certificates, func(c record.CertificateInfo) bool {
 		return c.Status == ledger.Good && now <= c.NotAfter
 	})
 }
 
 // device describes the device of a key record at a time. It returns nil for a nil record.
-func (s *State) device(id ledger.Hash, k *ledger.KeyRecord, now ledger.Millis) *contract.Device {
+func (s *State) device(id ledger.Hash, k *record.Key, now ledger.Millis) *contract.Device {
 	if k == nil || k.Foreign != "" { // A contract would take the operator of a foreign device for its vendor.
 		return nil
 	}
@@ -207,14 +208,14 @@ func (h *host) Certificate(der []byte) *contract.Device {
 		d.Good = d.Good && cert.NotBefore <= h.context.Time.Unix()
 		return d
 	}
-	if _, err := h.st.get(ledger.RecordUnprovenDER, hash[:], &id); h.failed(err) {
+	if _, err := h.st.get(record.KindUnprovenDER, hash[:], &id); h.failed(err) {
 		return nil
 	}
 	k := h.identity(id)
 	if k == nil {
 		return nil
 	}
-	i := slices.IndexFunc(k.Certificates, func(c ledger.CertificateInfo) bool { return c.DER == hash })
+	i := slices.IndexFunc(k.Certificates, func(c record.CertificateInfo) bool { return c.DER == hash })
 	if i < 0 {
 		return nil
 	}

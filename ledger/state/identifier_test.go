@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -100,7 +101,7 @@ func TestAndroidCertificatesShareSerialNumber(t *testing.T) {
 			c.ExtraExtensions = []pkix.Extension{{Id: []int{1, 3, 6, 1, 4, 1, 11129, 2, 1, 17}, Value: []byte{0x30, 0}}}
 		}), ca), "device/"+phone), reason.Accepted)
 	}
-	for range x.store.Records(ledger.RecordCertID, nil) {
+	for range x.store.Records(record.KindCertID, nil) {
 		t.Error("OCSP would answer for one of the phones")
 	}
 }

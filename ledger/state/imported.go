@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -22,13 +23,13 @@ type crossing struct {
 	writes  []func()
 }
 
-func (x *crossing) get(kind ledger.RecordKind, key []byte, v any) bool {
+func (x *crossing) get(kind record.Kind, key []byte, v any) bool {
 	found, err := x.st.get(kind, key, v)
 	x.failure = cmp.Or(x.failure, err)
 	return found
 }
 
-func (x *crossing) put(kind ledger.RecordKind, key []byte, v any) {
+func (x *crossing) put(kind record.Kind, key []byte, v any) {
 	x.writes = append(x.writes, func() { x.st.put(kind, key, v) })
 }
 
@@ -88,7 +89,7 @@ func (f *applier) crossing(args any) error {
 // mainSet returns a relayed member set of the main channel, or nil if it is unknown or the current one has replaced it.
 func (x *crossing) mainSet(hash ledger.Hash) *ledger.MemberSet {
 	var set, current ledger.MemberSet
-	if x.get(ledger.RecordMainSet, hash[:], &set) && x.get(ledger.RecordMainSet, x.st.channel.MainSet[:], &current) &&
+	if x.get(record.KindMainSet, hash[:], &set) && x.get(record.KindMainSet, x.st.channel.MainSet[:], &current) &&
 		(hash == *x.st.channel.MainSet || set.Number > current.Number) {
 		return &set
 	}
@@ -97,7 +98,7 @@ func (x *crossing) mainSet(hash ledger.Hash) *ledger.MemberSet {
 
 func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {
 	hash := ledger.Sum(link.Document)
-	if x.get(ledger.RecordMainSet, hash[:], new(ledger.MemberSet)) {
+	if x.get(record.KindMainSet, hash[:], new(ledger.MemberSet)) {
 		return reason.New(reason.MainProofOld, "the member set is known")
 	}
 	set, err := ledger.ParseMemberSet(link.Document)
@@ -113,7 +114,7 @@ func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {
 			return reason.New(reason.MainProof, "%v", refusal)
 		}
 	}
-	x.put(ledger.RecordMainSet, hash[:], set)
+	x.put(record.KindMainSet, hash[:], set)
 	return nil
 }
 
@@ -148,8 +149,8 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 	}
 	// The last continuation and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and the
 	// tree after a loss can be smaller than the one before it.
-	var chunk ledger.MainChunk
-	if !x.get(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk) && extra.Number != 0 {
+	var chunk record.MainChunk
+	if !x.get(record.KindMainChunk, Uint64Key(extra.Number), &chunk) && extra.Number != 0 {
 		return reason.New(reason.MainProofOld, "no imported device needs this chunk")
 	}
 	asOf := min(ledger.Millis(min(v.Time, uint64(x.now))*1000), x.now)
@@ -159,14 +160,14 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 	}
 	chunk.Update(extra.Number, ledger.Chunk(extra.Chunk), at.Continuations)
 	chunk.Log, chunk.BlockTime, chunk.Size, chunk.AsOf = at.Log, at.BlockTime, v.Size, max(asOf, chunk.AsOf)
-	x.put(ledger.RecordMainChunk, Uint64Key(extra.Number), &chunk)
+	x.put(record.KindMainChunk, Uint64Key(extra.Number), &chunk)
 	x.writes = append(x.writes, func() { x.st.channel.MainSet = &entry.Epoch.MemberSet })
 	return nil
 }
 
 // publication verifies the receipt of an import, notes its position in c, and returns the device. It returns nil for an
 // invalid receipt. The key must be proven, because anybody can publish another's key without proof.
-func (x *crossing) publication(a *ledger.Import, c *ledger.ImportedCertificate) (device *ledger.Hash) {
+func (x *crossing) publication(a *ledger.Import, c *record.ImportedCertificate) (device *ledger.Hash) {
 	proof, err := tlog.ParseProof(a.Receipt)
 	if err != nil {
 		return nil
@@ -198,10 +199,10 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 	if err != nil {
 		return reason.New(reason.MainProof, "%v", err)
 	}
-	key, c := ledger.Sum(cert.SPKI), ledger.ImportedCertificate{By: a.Organisation, DER: ledger.Sum(a.Certificate), NotAfter: notAfter(cert), Since: x.now}
-	var d ledger.ImportedDevice
-	known := x.get(ledger.RecordImported, key[:], &d)
-	own := slices.IndexFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.By == c.By && o.DER == c.DER })
+	key, c := ledger.Sum(cert.SPKI), record.ImportedCertificate{By: a.Organisation, DER: ledger.Sum(a.Certificate), NotAfter: notAfter(cert), Since: x.now}
+	var d record.ImportedDevice
+	known := x.get(record.KindImported, key[:], &d)
+	own := slices.IndexFunc(d.Certificates, func(o record.ImportedCertificate) bool { return o.By == c.By && o.DER == c.DER })
 	switch {
 	case a.Receipt == nil && own < 0:
 		return reason.New(reason.NotAuthorised, "the organisation has not imported this certificate")
@@ -214,7 +215,7 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 		if own >= 0 { // The certificate was published again after the main channel had lost it.
 			d.Certificates = slices.Delete(d.Certificates, own, own+1)
 		}
-		local, err := x.st.KeyRecord(key)
+		local, err := x.st.Key(key)
 		if x.failure = cmp.Or(x.failure, err); !known && (local != nil || x.st.registry.provenKey(key) != nil) {
 			return reason.New(reason.NotAuthorised, "the key is published or registered in this channel")
 		}
@@ -228,39 +229,39 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 	switch {
 	case !chunk.Lost(c):
 		chunk.Imported.Set(c.LogIndex, ledger.NoStatus)
-		if slices.ContainsFunc(d.Certificates, func(o ledger.ImportedCertificate) bool { return o.LogIndex == c.LogIndex }) {
+		if slices.ContainsFunc(d.Certificates, func(o record.ImportedCertificate) bool { return o.LogIndex == c.LogIndex }) {
 			chunk.Imported.Set(c.LogIndex, ledger.Good)
 		}
 		chunk.Expires = max(chunk.Expires, c.NotAfter)
-		x.put(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), chunk)
+		x.put(record.KindMainChunk, record.MainChunkKey(c.LogIndex), chunk)
 	case a.Receipt != nil: // Removing a lost certificate is allowed, but its index now belongs to another entry.
 		return reason.New(reason.MainProof, "the main channel has lost the receipt's entry")
 	}
-	x.put(ledger.RecordImported, key[:], &d)
+	x.put(record.KindImported, key[:], &d)
 	return nil
 }
 
 // chunkOf returns the status chunk that covers a certificate. It is empty if none has been relayed.
-func (x *crossing) chunkOf(c ledger.ImportedCertificate) *ledger.MainChunk {
-	chunk := new(ledger.MainChunk)
-	x.get(ledger.RecordMainChunk, ledger.MainChunkKey(c.LogIndex), chunk)
+func (x *crossing) chunkOf(c record.ImportedCertificate) *record.MainChunk {
+	chunk := new(record.MainChunk)
+	x.get(record.KindMainChunk, record.MainChunkKey(c.LogIndex), chunk)
 	return chunk
 }
 
 // imported describes the imported device with a key, or returns nil. If der is not nil, only the certificate with that
 // hash makes the device good. The proofs name no organisation, so the device has no vendor, holder or user.
 func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
-	var d ledger.ImportedDevice
+	var d record.ImportedDevice
 	if h.st.channel.MainSet == nil {
 		return nil
 	}
-	if found, err := h.st.get(ledger.RecordImported, key[:], &d); h.failed(err) || !found {
+	if found, err := h.st.get(record.KindImported, key[:], &d); h.failed(err) || !found {
 		return nil
 	}
 	h.Charge(contract.ReadWork * uint64(len(d.Certificates)))
 	good, err := d.Good(h.st.raw, h.now())
 	if der != nil && good {
-		d.Certificates = slices.DeleteFunc(d.Certificates, func(c ledger.ImportedCertificate) bool { return c.DER != *der })
+		d.Certificates = slices.DeleteFunc(d.Certificates, func(c record.ImportedCertificate) bool { return c.DER != *der })
 		good, err = d.Good(h.st.raw, h.now())
 	}
 	h.failed(err)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -12,19 +13,19 @@ import (
 // revoked the identity. The vendor's decisions leave the activation alone.
 //
 // A bulk revocation visits no device, so it cannot change an activation. One by a quorum takes the independence away
-// instead; see [ledger.KeyRecord.ApplyBulkRevocations].
+// instead; see [record.Key.ApplyBulkRevocations].
 
 // byVendor reports whether an authority over a device's identity is its vendor's.
 func byVendor(by ledger.Authority) bool { return by == ledger.ByOwner || by == ledger.ByLineKey }
 
 // affected returns the targets that a status change by an authority applies to.
-func affected(k *ledger.KeyRecord, c *ledger.StatusChange, by ledger.Authority, signers []ledger.Hash) []target {
+func affected(k *record.Key, c *ledger.StatusChange, by ledger.Authority, signers []ledger.Hash) []target {
 	all := targets(k, c)
 	if !k.Independent() || c.Scope == ledger.ScopeCustody || reportsCompromise(c, k.KeyID, signers) {
 		return all
 	}
 	// The activation outlives one of several certificates, and stays suspended while another one is.
-	outweighs := func(t ledger.CertificateInfo) bool {
+	outweighs := func(t record.CertificateInfo) bool {
 		return t.LogIndex != *c.LogIndex && (c.Action == ledger.Revoke && t.Status != ledger.Revoked ||
 			c.Action == ledger.Resume && t.Status == ledger.Suspended && !byVendor(t.Authority))
 	}
@@ -36,7 +37,7 @@ func affected(k *ledger.KeyRecord, c *ledger.StatusChange, by ledger.Authority, 
 
 // adopts reports whether the holder's service key ends an independent activation whose identity is revoked. The key has
 // no other say over an activation's status.
-func (s *State) adopts(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange, now ledger.Millis) bool {
+func (s *State) adopts(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
 	if c.Scope != ledger.ScopeCustody || !k.Independent() {
 		return false
 	}
@@ -47,7 +48,7 @@ func (s *State) adopts(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.Sta
 
 // checkIdentityFollowed is checkIdentityValid for a device whose operator certificates follow its identity, and nil for
 // any other.
-func checkIdentityFollowed(k *ledger.KeyRecord) *reason.Error {
+func checkIdentityFollowed(k *record.Key) *reason.Error {
 	if k.Independent() {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -42,14 +43,14 @@ func (val *validator) instance(owner ledger.OrgID, prof *profile.Profile, cert *
 
 // keepsName reports whether a certificate has the DNS name that its instance id is bound to. Operator certificates
 // neither bind a name nor need the bound one.
-func keepsName(bound *ledger.InstanceRecord, id uint64, cert *profile.Certificate) bool {
+func keepsName(bound *record.Instance, id uint64, cert *profile.Certificate) bool {
 	return bound.Name == "" || id == ledger.OperatorProfile || slices.Contains(cert.DNSNames, bound.Name)
 }
 
 // Instance returns the binding of an instance id, or nil if the id is unbound.
-func (s *State) Instance(id profile.Instance) (*ledger.InstanceRecord, error) {
-	var r ledger.InstanceRecord
-	ok, err := s.get(ledger.RecordInstance, id[:], &r)
+func (s *State) Instance(id profile.Instance) (*record.Instance, error) {
+	var r record.Instance
+	ok, err := s.get(record.KindInstance, id[:], &r)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -77,7 +78,7 @@ func (f *applier) bind(l *ledger.OpEntry, p *ledger.Publish, cert *profile.Certi
 	case err != nil:
 		return err
 	case bound == nil:
-		f.st.put(ledger.RecordInstance, id[:], ledger.InstanceRecord{Owner: *l.Effects.Owner, Name: name, LogIndex: at})
+		f.st.put(record.KindInstance, id[:], record.Instance{Owner: *l.Effects.Owner, Name: name, LogIndex: at})
 	case bound.Owner != *l.Effects.Owner || !keepsName(bound, p.Profile, cert):
 		return fmt.Errorf("%w: instance id %s is bound to another owner or name", ErrBadEntries, id)
 	}

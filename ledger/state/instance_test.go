@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -206,9 +207,9 @@ func TestFoldRejectsStolenInstanceIDs(t *testing.T) {
 		}
 		free := x.store.Clone()
 		id := parseInstance(t, amf1)
-		free.Delete(ledger.RecordInstance, id[:])
+		free.Delete(record.KindInstance, id[:])
 		device := ledger.Device(organisation(t, x, "acme-cells"), ledger.DeviceInstance, amf1)
-		free.Delete(ledger.RecordDevice, device[:])
+		free.Delete(record.KindDevice, device[:])
 		e, err := state.Execute(load(t, free, x.all), x.next(x.tx([][]byte{publishAs("nf", der)}, signer)), state.Direct{})
 		if err != nil || e.Results[0].Verdicts[0].Code != reason.Accepted {
 			t.Fatal(name, err)
@@ -222,8 +223,8 @@ func TestFoldRejectsStolenInstanceIDs(t *testing.T) {
 // organisation returns the id of an organisation.
 func organisation(t testing.TB, x *chain, name string) (id ledger.OrgID) {
 	t.Helper()
-	for rec, err := range x.store.Records(ledger.RecordOrg, nil) {
-		var o ledger.OrgRecord
+	for rec, err := range x.store.Records(record.KindOrg, nil) {
+		var o record.Org
 		if err == nil {
 			err = ledger.Decode(rec.Value, &o)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -18,7 +19,7 @@ func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
-	if index, found, err := ledger.FindOperatorCertificate(s.raw, ledger.Sum(cert.Raw)); err != nil {
+	if index, found, err := record.FindOperatorCertificate(s.raw, ledger.Sum(cert.Raw)); err != nil {
 		return nil, err
 	} else if found {
 		return &outcome{code: reason.AlreadyPublished, logIndex: index}, nil
@@ -96,14 +97,14 @@ func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
 // operator must hold the device and have a valid activation. Unless that is independent, the identity must be valid.
-func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*ledger.KeyRecord, *reason.Error, error) {
+func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*record.Key, *reason.Error, error) {
 	if a.Device == nil {
 		if cert.DeviceSerial != "" {
 			return nil, reason.New(reason.NotTheDevice, ""), nil
 		}
 		return nil, nil, nil
 	}
-	k, err := s.KeyRecord(*a.Device)
+	k, err := s.Key(*a.Device)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -138,7 +139,7 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 
 // attestable refuses a key that is the identity of anything but the certificate's own device, which may be nil. An
 // unproven identity counts only if the operator or the device's owner published it.
-func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *ledger.KeyRecord) (*reason.Error, error) {
+func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *record.Key) (*reason.Error, error) {
 	if device != nil && device.KeyID == key {
 		return nil, nil // enrolled has checked it
 	}
@@ -161,17 +162,17 @@ func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *ledge
 }
 
 // OperatorCertificate returns the operator certificate at a log index with bulk revocations applied, or nil.
-func (s *State) OperatorCertificate(index uint64) (*ledger.OperatorCertificate, error) {
-	return ledger.ReadOperatorCertificate(s.raw, index, func(target []byte) ([]ledger.BulkRevocationRecord, error) {
+func (s *State) OperatorCertificate(index uint64) (*record.OperatorCertificate, error) {
+	return record.ReadOperatorCertificate(s.raw, index, func(target []byte) ([]record.BulkRevocation, error) {
 		return s.registry.bulkRevocations(target), nil
 	})
 }
 
 // listed returns the operator certificate at a log index that another record refers to. It fails if there is none.
-func (s *State) listed(index uint64) (*ledger.OperatorCertificate, error) {
+func (s *State) listed(index uint64) (*record.OperatorCertificate, error) {
 	c, err := s.OperatorCertificate(index)
 	if err == nil && c == nil {
-		err = fmt.Errorf("%w: log entry %d is not an operator certificate", ledger.ErrBadRecord, index)
+		err = fmt.Errorf("%w: log entry %d is not an operator certificate", record.ErrBadRecord, index)
 	}
 	return c, err
 }
@@ -189,8 +190,8 @@ func (f *applier) issue(l *ledger.OpEntry, a *ledger.Issue, x *Examined, at uint
 	if err := f.bind(l, pub, cert, at); err != nil {
 		return nil, err
 	}
-	rec := &ledger.OperatorCertificate{LogIndex: at, Key: x.SPKI, Owner: *e.Owner, CAKey: *e.Endorser, Issuer: *e.ServiceKey,
-		NotAfter: cert.NotAfter, EntryStatus: ledger.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
+	rec := &record.OperatorCertificate{LogIndex: at, Key: x.SPKI, Owner: *e.Owner, CAKey: *e.Endorser, Issuer: *e.ServiceKey,
+		NotAfter: cert.NotAfter, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
 	if a.Device != nil {
 		rec.Device = *e.Device
@@ -208,7 +209,7 @@ func (f *applier) issue(l *ledger.OpEntry, a *ledger.Issue, x *Examined, at uint
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
 // revoked. If there are none, it revokes the oldest and returns that run.
-func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger.OperatorCertificate) (runs []ledger.Run, err error) {
+func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record.OperatorCertificate) (runs []ledger.Run, err error) {
 	k, refusal, err := f.st.enrolled(a, cert, rec.Owner)
 	if refusal != nil || err != nil {
 		return nil, orBadEntries(refusal, err)
@@ -217,7 +218,7 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger
 		return nil, fmt.Errorf("%w: the operator certificate names the wrong device", ErrBadEntries)
 	}
 	if len(k.Issued) >= ledger.MaxOperatorCertificates {
-		var live []*ledger.OperatorCertificate
+		var live []*record.OperatorCertificate
 		for _, index := range k.Issued {
 			c, err := f.st.listed(index)
 			if err != nil {
@@ -228,7 +229,7 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger
 			}
 		}
 		if len(live) >= ledger.MaxOperatorCertificates {
-			runs = []ledger.Run{f.setOperator(live[0], ledger.EntryStatus{Status: ledger.Revoked, Cause: rec.LogIndex, Since: rec.Since,
+			runs = []ledger.Run{f.setOperator(live[0], record.EntryStatus{Status: ledger.Revoked, Cause: rec.LogIndex, Since: rec.Since,
 				Reason: ledger.Superseded, Authority: ledger.ByLineKey})}
 			live = live[1:]
 		}
@@ -238,12 +239,12 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *ledger
 		}
 	}
 	k.Issued = append(k.Issued, rec.LogIndex)
-	f.st.write(ledger.RecordKey, a.Device[:], k.Encode())
+	f.st.write(record.KindKey, a.Device[:], k.Encode())
 	return runs, nil
 }
 
 // indexOperator writes the records of a new operator certificate. issuer is the CA's public key.
-func (f *applier) indexOperator(rec *ledger.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
+func (f *applier) indexOperator(rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
 	if taken, err := f.st.certIDTaken(cert, issuer); err != nil {
 		return err
 	} else if taken {
@@ -255,19 +256,19 @@ func (f *applier) indexOperator(rec *ledger.OperatorCertificate, cert *profile.C
 	}
 	user := userOf(&key, rec.Owner)
 	rec.Previous, user.Newest = user.Newest, rec.LogIndex
-	der, entry := ledger.Sum(cert.Raw), ledger.PublicationKey(rec.LogIndex)
-	pub := ledger.PublicationRecord{LogIndex: rec.LogIndex, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
+	der, entry := ledger.Sum(cert.Raw), record.PublicationKey(rec.LogIndex)
+	pub := record.Publication{LogIndex: rec.LogIndex, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
 		Endorser: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert)}
-	f.st.write(ledger.RecordPublication, entry, pub.Encode())
-	f.st.put(ledger.RecordOperator, entry, rec)
-	f.st.write(ledger.RecordOperatorDER, der[:], ledger.CertIDRecord{LogIndex: rec.LogIndex}.Encode())
-	f.st.put(ledger.RecordUnprovenKey, rec.Key[:], key)
+	f.st.write(record.KindPublication, entry, pub.Encode())
+	f.st.put(record.KindOperator, entry, rec)
+	f.st.write(record.KindOperatorDER, der[:], record.CertID{LogIndex: rec.LogIndex}.Encode())
+	f.st.put(record.KindUnprovenKey, rec.Key[:], key)
 	return f.certIDs(cert, issuer, rec.LogIndex)
 }
 
 // countIssued counts an operator certificate against the quotas. It also adds the entry to the runs of both the service
 // key and the CA, so that a bulk revocation of either finds it.
-func (f *applier) countIssued(rec *ledger.OperatorCertificate) error {
+func (f *applier) countIssued(rec *record.OperatorCertificate) error {
 	for i, key := range [][]byte{rec.Owner[:], rec.Issuer[:], rec.CAKey[:]} {
 		u, err := f.st.usage(key, rec.Since.Day())
 		if err != nil {

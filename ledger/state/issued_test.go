@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -101,8 +102,8 @@ func TestPublishByChain(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert, parent := parsed(t, der), parsed(t, ca)
-	for alg, hash := range ledger.CertIDAlgorithms() {
-		index, found, err := ledger.FindCertID(func(kind ledger.RecordKind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
+	for alg, hash := range record.CertIDAlgorithms() {
+		index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
 			alg, sumBy(hash, cert.RawIssuer), sumBy(hash, keyBits(t, parent)), read.Serial)
 		if err != nil || !found || index != v.LogIndex {
 			t.Errorf("CertID of algorithm %d finds %d, %t (%v)", alg, index, found, err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -15,9 +16,9 @@ import (
 
 // currentDevice returns the record of the key that a lifecycle step names. The key must be the device's current key,
 // the device must not be retired, and the step must name the device's latest lifecycle event.
-func (s *State) currentDevice(step ledger.LifecycleStep) (*ledger.KeyRecord, *reason.Error, error) {
+func (s *State) currentDevice(step ledger.LifecycleStep) (*record.Key, *reason.Error, error) {
 	target, previous := step.Follows()
-	k, err := s.KeyRecord(target)
+	k, err := s.Key(target)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -34,8 +35,8 @@ func (s *State) currentDevice(step ledger.LifecycleStep) (*ledger.KeyRecord, *re
 	case len(keyIn(step)) > 0 && ledger.Sum(keyIn(step)) != k.KeyID:
 		return nil, reason.New(reason.BadBody, "the public key is not the target's"), nil
 	case k.Foreign != "": // Another key may have taken over the device's name.
-		var d ledger.DeviceRecord
-		if _, err := s.get(ledger.RecordDevice, k.Device[:], &d); err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
+		var d record.Device
+		if _, err := s.get(record.KindDevice, k.Device[:], &d); err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
 			return nil, reason.New(reason.KeySuperseded, ""), err
 		}
 	}
@@ -54,7 +55,7 @@ func keyIn(step ledger.LifecycleStep) []byte {
 }
 
 // stepAuthority returns the authority with which the signers may take a lifecycle step, or the reason why they may not.
-func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifecycleStep, k *ledger.KeyRecord, now ledger.Millis) (ledger.Authority, *reason.Error) {
+func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	holder, by := s.enoughAdmins(k.Holder(), signers), ledger.ByHolder
 	if k.HolderID.IsZero() {
 		by = ledger.ByOwner
@@ -123,8 +124,8 @@ func (s *State) mayDispose(org ledger.OrgID) bool {
 
 // A stepResult is the state of a device after a lifecycle step.
 type stepResult struct {
-	key  *ledger.KeyRecord // the updated record of the key that the step names
-	next *ledger.KeyRecord // for a rekey, the new key's record without its certificate
+	key  *record.Key // the updated record of the key that the step names
+	next *record.Key // for a rekey, the new key's record without its certificate
 	runs []ledger.Run
 }
 
@@ -143,14 +144,14 @@ func (p *stepResult) holder() *ledger.OrgID {
 // applyStep computes the result of a lifecycle step at log index at, or returns why the step is refused. It modifies k,
 // which becomes part of the result. Both validation and Fold use it. It checks neither the signers nor the new
 // certificate of a rekey.
-func (s *State) applyStep(step ledger.LifecycleStep, k *ledger.KeyRecord, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
+func (s *State) applyStep(step ledger.LifecycleStep, k *record.Key, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
 	if blockedByQuorum(k, step, by) {
 		return nil, reason.New(reason.HigherAuthority, "a quorum suspended the device's activation")
 	}
 	p := &stepResult{key: k}
 	k.Lifecycle = at
 	recordDenial(k, step)
-	ended := ledger.EntryStatus{Status: ledger.Revoked, Cause: at, Since: now, Authority: by}
+	ended := record.EntryStatus{Status: ledger.Revoked, Cause: at, Since: now, Authority: by}
 	if c := ledger.ChangeOf(step); c != nil {
 		ended.Reason = c.Reason
 	}
@@ -187,7 +188,7 @@ func (s *State) applyStep(step ledger.LifecycleStep, k *ledger.KeyRecord, by led
 
 // blockedByQuorum reports whether a step would end an activation that a quorum suspended, which would allow a new
 // activation to evade the suspension. The quorum must first resume or revoke the activation.
-func blockedByQuorum(k *ledger.KeyRecord, step ledger.LifecycleStep, by ledger.Authority) bool {
+func blockedByQuorum(k *record.Key, step ledger.LifecycleStep, by ledger.Authority) bool {
 	u := k.Activation
 	if u == nil || u.Status != ledger.Suspended || u.Authority <= ledger.ByHolder || by == ledger.ByQuorum {
 		return false
@@ -202,13 +203,13 @@ func blockedByQuorum(k *ledger.KeyRecord, step ledger.LifecycleStep, by ledger.A
 }
 
 // revokedByQuorum reports whether a quorum revoked an activation. Its operator may not activate the device again.
-func revokedByQuorum(u *ledger.Activation) bool {
+func revokedByQuorum(u *record.Activation) bool {
 	return u.Status == ledger.Revoked && u.Authority == ledger.ByQuorum
 }
 
 // recordDenial adds the operator of an activation that a quorum revoked to k.Denied, before a step discards the
 // activation. That operator cannot activate the device again, even after reacquiring it from a third party.
-func recordDenial(k *ledger.KeyRecord, step ledger.LifecycleStep) {
+func recordDenial(k *record.Key, step ledger.LifecycleStep) {
 	u := k.Activation
 	if u == nil || !revokedByQuorum(u) || slices.Contains(k.Denied, u.By) {
 		return
@@ -244,14 +245,14 @@ func (s *State) activate(p *stepResult, a *ledger.Activate, at uint64, now ledge
 			return reason.New(reason.HigherAuthority, "revoked by log entry %d", use.Cause)
 		}
 	}
-	k.Activation = &ledger.Activation{LogIndex: at, By: holder, EntryStatus: ledger.EntryStatus{Status: ledger.Good, Cause: at, Since: now},
+	k.Activation = &record.Activation{LogIndex: at, By: holder, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: now},
 		Independent: a.Independent && holder != k.Owner}
 	p.runs = append(p.runs, ledger.Run{First: at, Count: 1, Status: ledger.Good})
 	return nil
 }
 
 // rekey moves a device's lifecycle data from the record of its old key to that of the new key.
-func (p *stepResult) rekey(a *ledger.Rekey, ended ledger.EntryStatus) *reason.Error {
+func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Error {
 	k, self := p.key, len(a.SPKI) > 0
 	switch {
 	case k.Blocklisted && ended.Authority != ledger.ByOwner:
@@ -280,7 +281,7 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended ledger.EntryStatus) *reason.Er
 		p.endUse(k, ended)
 		use = nil
 	}
-	p.next = &ledger.KeyRecord{Owner: k.Owner, Device: k.Device, HolderID: k.HolderID, Lifecycle: ended.Cause, Activation: use, Denied: k.Denied, Issued: k.Issued}
+	p.next = &record.Key{Owner: k.Owner, Device: k.Device, HolderID: k.HolderID, Lifecycle: ended.Cause, Activation: use, Denied: k.Denied, Issued: k.Issued}
 	k.Denied, k.Issued = nil, nil
 	p.runs = append(p.runs, ledger.Run{First: ended.Cause, Count: 1, Status: ledger.Good})
 	k.HolderID = ledger.OrgID{}
@@ -288,7 +289,7 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended ledger.EntryStatus) *reason.Er
 }
 
 // revoke revokes every certificate of a key that is not revoked yet.
-func (p *stepResult) revoke(k *ledger.KeyRecord, ended ledger.EntryStatus) {
+func (p *stepResult) revoke(k *record.Key, ended record.EntryStatus) {
 	for i := range k.Certificates {
 		if c := &k.Certificates[i]; c.Status != ledger.Revoked {
 			p.runs = append(p.runs, ledger.Run{First: c.LogIndex, Count: 1, Status: ledger.Revoked})
@@ -298,7 +299,7 @@ func (p *stepResult) revoke(k *ledger.KeyRecord, ended ledger.EntryStatus) {
 }
 
 // endUse ends a device's activation, if it has one.
-func (p *stepResult) endUse(k *ledger.KeyRecord, ended ledger.EntryStatus) {
+func (p *stepResult) endUse(k *record.Key, ended record.EntryStatus) {
 	if k.Activation != nil && k.Activation.Status != ledger.Revoked {
 		p.runs = append(p.runs, ledger.Run{First: k.Activation.LogIndex, Count: 1, Status: ended.Status})
 	}
@@ -307,7 +308,7 @@ func (p *stepResult) endUse(k *ledger.KeyRecord, ended ledger.EntryStatus) {
 
 // checkIdentityValid checks that a key has at least one good certificate and no suspended one. A device must pass this
 // check when a transfer or activation is executed, whatever its status was when the parties signed.
-func checkIdentityValid(k *ledger.KeyRecord) *reason.Error {
+func checkIdentityValid(k *record.Key) *reason.Error {
 	good := false
 	for _, c := range k.Certificates {
 		switch c.Status {
@@ -353,8 +354,8 @@ func (f *applier) lifecycleStep(l *ledger.OpEntry, step ledger.LifecycleStep, x 
 		}
 	}
 	f.changed(p.runs, at)
-	f.st.write(ledger.RecordKey, target[:], p.key.Encode())
-	f.st.put(ledger.RecordLifecycle, ledger.LifecycleKey(k.Device, at), ledger.LifecycleRecord{Op: step.Op()})
+	f.st.write(record.KindKey, target[:], p.key.Encode())
+	f.st.put(record.KindLifecycle, record.LifecycleKey(k.Device, at), record.Lifecycle{Op: step.Op()})
 	return nil
 }
 
@@ -391,6 +392,6 @@ func (f *applier) rekey(l *ledger.OpEntry, a *ledger.Rekey, p *stepResult, x *Ex
 		return err
 	}
 	p.key.Successor, p.next.ID, p.next.KeyID = &next.ID, next.ID, next.KeyID
-	f.st.put(ledger.RecordDevice, p.key.Device[:], ledger.DeviceRecord{LogIndex: at})
+	f.st.put(record.KindDevice, p.key.Device[:], record.Device{LogIndex: at})
 	return f.certify(p.next, &l.Effects, x, issuer, at)
 }

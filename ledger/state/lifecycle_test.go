@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -30,8 +31,8 @@ func operators(f *ledger.GenesisConfig) {
 // org returns the id of an organisation.
 func (x *chain) org(name string) ledger.OrgID {
 	x.t.Helper()
-	for rec := range x.store.Records(ledger.RecordOrg, nil) {
-		var o ledger.OrgRecord
+	for rec := range x.store.Records(record.KindOrg, nil) {
+		var o record.Org
 		if err := ledger.Decode(rec.Value, &o); err != nil {
 			x.t.Fatal(err)
 		}
@@ -43,9 +44,9 @@ func (x *chain) org(name string) ledger.OrgID {
 	return ledger.OrgID{}
 }
 
-func (x *chain) keyRecord(key string) *ledger.KeyRecord {
+func (x *chain) keyRecord(key string) *record.Key {
 	x.t.Helper()
-	k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/" + key)))
+	k, err := x.head.Key(ledger.Sum(x.c.SPKI("device/" + key)))
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -123,7 +124,7 @@ func (x *chain) mustStep(step ledger.LifecycleStep, key string, signers ...strin
 // status returns the status bits of a log entry.
 func (x *chain) status(index uint64) ledger.Status {
 	x.t.Helper()
-	raw, err := x.store.Get(state.Key(ledger.RecordChunk, state.Uint64Key(index/ledger.ChunkEntries)))
+	raw, err := x.store.Get(state.Key(record.KindChunk, state.Uint64Key(index/ledger.ChunkEntries)))
 	if err != nil || len(raw) != ledger.ChunkSize {
 		x.t.Fatalf("entry %d: no chunk (%v)", index, err)
 	}
@@ -215,8 +216,8 @@ func TestDeviceLifecycle(t *testing.T) {
 
 	// The device's record leads to its whole history, newest first.
 	var ops []string
-	for rec := range x.store.Records(ledger.RecordLifecycle, x.keyRecord("ACME-1b").Device[:]) {
-		var l ledger.LifecycleRecord
+	for rec := range x.store.Records(record.KindLifecycle, x.keyRecord("ACME-1b").Device[:]) {
+		var l record.Lifecycle
 		if err := ledger.Decode(rec.Value, &l); err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -139,7 +140,7 @@ func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *E
 		return v, refused
 	}
 	for _, id := range tx.Tx.Signers {
-		if k := r.keys[id]; k != nil && k.Role == ledger.KeyRoleLine && k.Owner == owner {
+		if k := r.keys[id]; k != nil && k.Role == record.KeyRoleLine && k.Owner == owner {
 			line, org, refused := val.lineEndorser(id, r.admins(owner, tx.Tx.Signers), pub)
 			return &endorser{id: id, line: line, org: org}, refused
 		}
@@ -161,5 +162,5 @@ func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *E
 		}
 	}
 	slices.SortFunc(all.Namespaces, compareIDs)
-	return &endorser{line: &ledger.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
+	return &endorser{line: &record.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -109,7 +110,7 @@ func (e *enactment) changeMembers(c *ledger.MemberSetChange) (*reason.Error, err
 	if refusal != nil || err != nil {
 		return refusal, err
 	}
-	rec := ledger.MemberSetRecord{Document: c.Document, Signatures: ledger.JoinSignatures(c.Signatures, e.rec.Signatures), LogIndex: e.by.decision, From: e.head.Height + 1}
+	rec := record.StoredMemberSet{Document: c.Document, Signatures: ledger.JoinSignatures(c.Signatures, e.rec.Signatures), LogIndex: e.by.decision, From: e.head.Height + 1}
 	if e.rec.State != 0 {
 		if refusal := e.st.registry.newestSet().SignedNext(next, rec.Link(), profile.VerifySPKI); refusal != nil {
 			return refusal, nil
@@ -159,7 +160,7 @@ func effectOf(c *ledger.MemberSetChange, m *ledger.MemberSet) effect {
 
 // signedVote checks the member set signatures in a vote. If the vote approves a change of the member set, each voter
 // must sign the new set. Any other vote must carry no signatures.
-func signedVote(p *ledger.ProposalRecord, v *ledger.Vote, signers []ledger.Hash, m *ledger.MemberSet) *reason.Error {
+func signedVote(p *record.Proposal, v *ledger.Vote, signers []ledger.Hash, m *ledger.MemberSet) *reason.Error {
 	c := changeIn(&p.Propose)
 	if c == nil || v.Choice != ledger.Approve {
 		if len(v.Signatures) > 0 {
@@ -181,7 +182,7 @@ func signedVote(p *ledger.ProposalRecord, v *ledger.Vote, signers []ledger.Hash,
 }
 
 // signVotes replaces the voters' earlier signatures on a proposal's member set with those in the new vote.
-func signVotes(rec *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledger.MemberSet) {
+func signVotes(rec *record.Proposal, v *ledger.Vote, by []uint64, m *ledger.MemberSet) {
 	kept := slices.DeleteFunc(slices.Clone(rec.Signatures), func(s ledger.MemberSignature) bool {
 		return slices.ContainsFunc(by, func(n uint64) bool { return ledger.Sum(m.ByNumber(n).Keys[ledger.KeyGovernance]) == s.Key })
 	})
@@ -192,7 +193,7 @@ func signVotes(rec *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledge
 
 // signedEnough reports whether a proposal's member set, if it has one, is signed by a quorum of both the old and the
 // new set. A quorum of votes may not be enough if one of the voters is leaving.
-func signedEnough(rec *ledger.ProposalRecord, m *ledger.MemberSet) bool {
+func signedEnough(rec *record.Proposal, m *ledger.MemberSet) bool {
 	c := changeIn(&rec.Propose)
 	if c == nil {
 		return true
@@ -218,9 +219,9 @@ func (f *applier) beginMembers() {
 	r := f.st.registry.clone()
 	f.st.registry = r
 	if len(r.sets) == 1 {
-		f.st.put(ledger.RecordMemberSet, Uint64Key(r.sets[0].Number), r.sets[0].MemberSetRecord)
+		f.st.put(record.KindMemberSet, Uint64Key(r.sets[0].Number), r.sets[0].StoredMemberSet)
 	}
-	f.st.put(ledger.RecordMemberSet, Uint64Key(next.Number), next.MemberSetRecord)
+	f.st.put(record.KindMemberSet, Uint64Key(next.Number), next.StoredMemberSet)
 	f.addGovernance(next)
 	r.next, r.announced = nil, nil
 	r.addMemberSet(next)
@@ -232,7 +233,7 @@ func (f *applier) beginMembers() {
 func (f *applier) addGovernance(m *memberSet) {
 	for _, x := range m.Members {
 		if spki := x.Keys[ledger.KeyGovernance]; f.st.registry.keys[ledger.Sum(spki)] == nil {
-			f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleGovernance, Owner: x.Org, SPKI: spki, Member: x.Number, LogIndex: m.LogIndex})
+			f.addKey(&record.RegisteredKey{Role: record.KeyRoleGovernance, Owner: x.Org, SPKI: spki, Member: x.Number, LogIndex: m.LogIndex})
 		}
 	}
 }
@@ -240,13 +241,13 @@ func (f *applier) addGovernance(m *memberSet) {
 // loadMemberSets reads all past and current member sets. Until the first change, the only set is in the channel's
 // record.
 func (s *State) loadMemberSets(store Loader) error {
-	records := []ledger.MemberSetRecord{}
-	err := load(store, ledger.RecordMemberSet, 8, func(_ []byte, v *ledger.MemberSetRecord) { records = append(records, *v) })
+	records := []record.StoredMemberSet{}
+	err := load(store, record.KindMemberSet, 8, func(_ []byte, v *record.StoredMemberSet) { records = append(records, *v) })
 	if err != nil {
 		return err
 	}
 	if len(records) == 0 {
-		records = append(records, ledger.MemberSetRecord{Document: s.channel.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: 1})
+		records = append(records, record.StoredMemberSet{Document: s.channel.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: 1})
 	}
 	for _, r := range records {
 		m, err := newMemberSet(r)

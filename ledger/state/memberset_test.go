@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -38,8 +39,8 @@ func (x *chain) setMembers(document []byte, with []string, by ...string) reason.
 			return code
 		}
 	}
-	raw, err := x.store.Get(state.Key(ledger.RecordProposal, state.Uint64Key(v.LogIndex)))
-	var p ledger.ProposalRecord
+	raw, err := x.store.Get(state.Key(record.KindProposal, state.Uint64Key(v.LogIndex)))
+	var p record.Proposal
 	if err != nil || ledger.Decode(raw, &p) != nil {
 		x.t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -44,10 +45,10 @@ func (s *State) CheckContradiction(c *ledger.Contradiction) (*ledger.Fact, *reas
 }
 
 // Misbehaviour returns the record of the report that reported a fact, or nil.
-func (s *State) Misbehaviour(fact *ledger.Fact) (*ledger.MisbehaviourRecord, error) {
-	var rec ledger.MisbehaviourRecord
+func (s *State) Misbehaviour(fact *ledger.Fact) (*record.Misbehaviour, error) {
+	var rec record.Misbehaviour
 	id := fact.ID()
-	ok, err := s.get(ledger.RecordMisbehaviour, id[:], &rec)
+	ok, err := s.get(record.KindMisbehaviour, id[:], &rec)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -135,9 +136,9 @@ func (f *applier) misbehaviour(l *ledger.OpEntry, a *ledger.Misbehaviour, at uin
 	st.Reports++
 	f.putMemberStatus(fact.Member, &st)
 	id := fact.ID()
-	f.st.put(ledger.RecordMisbehaviour, id[:], ledger.MisbehaviourRecord{Fact: *fact, LogIndex: at, Time: l.Effects.Time, Proposal: suspension})
+	f.st.put(record.KindMisbehaviour, id[:], record.Misbehaviour{Fact: *fact, LogIndex: at, Time: l.Effects.Time, Proposal: suspension})
 	if digest := ledger.Sum(l.Body); suspension {
-		f.putProposal(at, &ledger.ProposalRecord{Propose: *fact.Suspension(digest, l.Effects.Time), Digest: digest, Proposed: l.Effects.Time, State: ledger.ProposalOpen,
+		f.putProposal(at, &record.Proposal{Propose: *fact.Suspension(digest, l.Effects.Time), Digest: digest, Proposed: l.Effects.Time, State: ledger.ProposalOpen,
 			Votes: []ledger.MemberVote{}, Needed: r.newestSet().Quorum})
 	}
 	return nil
@@ -146,7 +147,7 @@ func (f *applier) misbehaviour(l *ledger.OpEntry, a *ledger.Misbehaviour, at uin
 // putMemberStatus writes a member's status. The caller must have called cloneRegistry.
 func (f *applier) putMemberStatus(member uint64, st *ledger.MemberStatus) {
 	f.st.registry.memberStatus[member] = st
-	f.st.put(ledger.RecordMemberStatus, Uint64Key(member), st)
+	f.st.put(record.KindMemberStatus, Uint64Key(member), st)
 }
 
 // suspended reports whether a member is suspended.
@@ -238,7 +239,7 @@ func memberStatusChanges(p *ledger.Propose) (out []*ledger.MemberStatusChange) {
 }
 
 // checkNotOwnStatus refuses a member's vote on its own suspension or restoration.
-func checkNotOwnStatus(p *ledger.ProposalRecord, by []uint64) *reason.Error {
+func checkNotOwnStatus(p *record.Proposal, by []uint64) *reason.Error {
 	for _, c := range memberStatusChanges(&p.Propose) {
 		if slices.Contains(by, c.Member) {
 			return reason.New(reason.OwnStatus, "member %d", c.Member)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -76,7 +77,7 @@ func TestMisbehaviourReportProposesSuspension(t *testing.T) {
 	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: index}), govA), reason.NotTheProposer)
 	expect(t, x.one(vote(index, p.Digest, ledger.Reject), govD), reason.OwnStatus)
 	more := x.report(x.twoHeaders("ca-d/block", 8))
-	if raw, err := x.store.Get(state.Key(ledger.RecordProposal, state.Uint64Key(more))); err != nil || raw != nil {
+	if raw, err := x.store.Get(state.Key(record.KindProposal, state.Uint64Key(more))); err != nil || raw != nil {
 		t.Errorf("a second report about the same member created another proposal (%v)", err)
 	}
 	x.approve(index, govA, govB, govC)
@@ -229,7 +230,7 @@ func TestProposedSuspensionExpires(t *testing.T) {
 
 	three := start(t, 3, plenty, nil)
 	index = three.report(three.twoHeaders("ca-a/block", 7))
-	if raw, err := three.store.Get(state.Key(ledger.RecordProposal, state.Uint64Key(index))); err != nil || raw != nil {
+	if raw, err := three.store.Get(state.Key(record.KindProposal, state.Uint64Key(index))); err != nil || raw != nil {
 		t.Errorf("a suspension was proposed for a member that the quorum needs (%v)", err)
 	}
 }
@@ -408,7 +409,7 @@ func TestMisbehaviourOfFormerMember(t *testing.T) {
 	}), []string{"ca-e/governance"}, govA, govB, govC)}, reason.Accepted)
 	expect(t, ledger.Verdict{Code: x.setMembers(x.c.After(x.members(), ledgertest.Leaves("ca-d")), nil, govA, govB, govC, "ca-e/governance")}, reason.Accepted)
 	gone := x.report(x.twoHeaders("ca-d/block-2", 9))
-	if raw, err := x.store.Get(state.Key(ledger.RecordProposal, state.Uint64Key(gone))); err != nil || raw != nil {
+	if raw, err := x.store.Get(state.Key(record.KindProposal, state.Uint64Key(gone))); err != nil || raw != nil {
 		t.Errorf("a suspension was proposed for a former member (%v)", err)
 	}
 	x.approve(index, govA, govB, govC)

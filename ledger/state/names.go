@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // This file finds the active namespaces that cover a name. One organisation can delegate a thousand namespaces without
@@ -51,7 +52,7 @@ func compareIDs(a, b ledger.OrgID) int { return slices.Compare(a[:], b[:]) }
 
 // dnsNamespace returns the most specific active namespace that covers a DNS name, which decides who owns the name. The
 // record is nil if there is none.
-func (r *registry) dnsNamespace(name string) (ledger.OrgID, *ledger.NamespaceRecord) {
+func (r *registry) dnsNamespace(name string) (ledger.OrgID, *record.GrantedNamespace) {
 	for more := true; more; _, name, more = strings.Cut(name, ".") {
 		if ids := r.named[nameKey{ledger.NamespaceDNS, name}]; len(ids) > 0 {
 			return ids[0], r.namespaces[ids[0]] // a domain has one active namespace at most

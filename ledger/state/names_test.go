@@ -5,15 +5,16 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // TestOwns checks the results of pki.owns, and that other namespaces do not add to its cost.
 func TestOwns(t *testing.T) {
 	r, one, two := newRegistry(), ledger.OrgID{1}, ledger.OrgID{2}
-	r.orgs[one] = &ledger.OrgRecord{Organisation: ledger.Organisation{Name: "one"}}
-	r.orgs[two] = &ledger.OrgRecord{Organisation: ledger.Organisation{Name: "two"}}
+	r.orgs[one] = &record.Org{Organisation: ledger.Organisation{Name: "one"}}
+	r.orgs[two] = &record.Org{Organisation: ledger.Organisation{Name: "two"}}
 	add := func(id, owner ledger.OrgID, kind uint64, value string, parent *ledger.OrgID, ended uint64) {
-		r.add(id, &ledger.NamespaceRecord{Namespace: ledger.Namespace{Owner: owner, Type: kind, Value: value, Parent: parent}, Ended: ended})
+		r.add(id, &record.GrantedNamespace{Namespace: ledger.Namespace{Owner: owner, Type: kind, Value: value, Parent: parent}, Ended: ended})
 	}
 	group, plmn := ledger.OrgID{1}, ledger.OrgID{2}
 	add(group, one, ledger.NamespaceDNS, "group.example", nil, 0)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -49,7 +50,7 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 
 // opening appends the log entry for an opening that CheckHeader has accepted.
 func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
-	f.st.put(ledger.RecordOpening, Uint64Key(o.Decoded.Log), ledger.OpeningRecord{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
+	f.st.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
 	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
 		c.Continuations = c.Continuations.With(ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -96,9 +97,9 @@ func TestFirstBlockOfALog(t *testing.T) {
 	if len(x.Results) != 1 || x.Results[0].LogIndex != size+1 || !x.Results[0].Verdicts[0].Code.OK() {
 		t.Errorf("%+v", x.Results)
 	}
-	raw, err := e.store.Get(state.Key(ledger.RecordOpening, state.Uint64Key(1)))
-	var rec ledger.OpeningRecord
-	if err != nil || ledger.Decode(raw, &rec) != nil || rec != (ledger.OpeningRecord{LogIndex: size, Height: 2}) {
+	raw, err := e.store.Get(state.Key(record.KindOpening, state.Uint64Key(1)))
+	var rec record.Opening
+	if err != nil || ledger.Decode(raw, &rec) != nil || rec != (record.Opening{LogIndex: size, Height: 2}) {
 		t.Errorf("%+v %v", rec, err)
 	}
 	if b := e.block(nil, 1); b.Header.Log != 1 {
@@ -170,7 +171,7 @@ func TestNewLogNeedsMatchingOpening(t *testing.T) {
 func TestHeaderCoversOpening(t *testing.T) {
 	e := newEndedLog(t)
 	b := e.block(e.c.Opening(e.head.Channel(), 1), 1)
-	for name, opening := range map[string][]byte{"none": nil, "another": e.c.Opening(e.head.Channel(), 2).Encode(), "of the same log, from elsewhere": e.c.Opening(ledger.ChannelRecord{Channel: e.c.Channel}, 1).Encode()} {
+	for name, opening := range map[string][]byte{"none": nil, "another": e.c.Opening(e.head.Channel(), 2).Encode(), "of the same log, from elsewhere": e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode()} {
 		if _, err := ledger.ParseBlock(ledger.EncodeBlock(b.Signed, opening, b.Txs)); err == nil {
 			t.Errorf("the same header with an opening that is %s", name)
 		}
@@ -192,7 +193,7 @@ func TestFoldRequiresOpeningFirst(t *testing.T) {
 		"twice":     {l[0], l[0], l[1], l[2], l[3]},
 		"later":     {l[1], l[2], l[0], l[3]},
 		"alone":     {l[0], l[3]},
-		"another's": {(&ledger.OpeningEntry{BlockOpening: ledger.BlockOpening{Raw: e.c.Opening(ledger.ChannelRecord{Channel: e.c.Channel}, 1).Encode()}}).Encode(), l[1], l[2], l[3]},
+		"another's": {(&ledger.OpeningEntry{BlockOpening: ledger.BlockOpening{Raw: e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode()}}).Encode(), l[1], l[2], l[3]},
 	} {
 		if _, err := state.Fold(e.head, entries); !errors.Is(err, state.ErrBadEntries) {
 			t.Errorf("%s: %v", name, err)

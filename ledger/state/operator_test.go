@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -118,7 +119,7 @@ func (x *operatorChain) replays() {
 	}
 	records := func(m *ledgertest.MemStore) map[string][]byte {
 		out := map[string][]byte{}
-		for kind := range ledger.RecordKind(128) {
+		for kind := range record.Kind(128) {
 			for r := range m.Records(kind, nil) {
 				out[string(state.Key(kind, r.Key))] = r.Value
 			}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -68,7 +69,7 @@ func (s *State) ownRuns(args any, e *ledger.Effects, at uint64) (int, error) {
 	if c == nil {
 		return len(e.Runs), nil
 	}
-	k, err := s.KeyRecord(c.Target)
+	k, err := s.Key(c.Target)
 	if err != nil || k == nil {
 		return len(e.Runs), err
 	}
@@ -97,18 +98,18 @@ func (f *applier) consequences(args any, e *ledger.Effects, at uint64) ([]ledger
 }
 
 // setOperator gives an operator certificate a status, and returns the run for it.
-func (f *applier) setOperator(c *ledger.OperatorCertificate, to ledger.EntryStatus) ledger.Run {
+func (f *applier) setOperator(c *record.OperatorCertificate, to record.EntryStatus) ledger.Run {
 	if to.Status == ledger.Good {
 		to.Reason, to.Authority = 0, 0
 	}
 	c.EntryStatus = to
-	f.st.put(ledger.RecordOperator, ledger.PublicationKey(c.LogIndex), c)
+	f.st.put(record.KindOperator, record.PublicationKey(c.LogIndex), c)
 	return ledger.Run{First: c.LogIndex, Count: 1, Status: to.Status}
 }
 
 // statusBy returns the status record that results from a change at log index at.
-func statusBy(status ledger.Status, c *ledger.StatusChange, e *ledger.Effects, at uint64) ledger.EntryStatus {
-	return ledger.EntryStatus{Status: status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: e.Authority}
+func statusBy(status ledger.Status, c *ledger.StatusChange, e *ledger.Effects, at uint64) record.EntryStatus {
+	return record.EntryStatus{Status: status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: e.Authority}
 }
 
 // followDevice updates the status of a device's operator certificates after an operation has changed the device.
@@ -117,14 +118,14 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 	if c == nil {
 		return nil, nil
 	}
-	k, err := f.st.KeyRecord(c.Target)
+	k, err := f.st.Key(c.Target)
 	if err != nil || k == nil {
 		return nil, err
 	}
 	_, rekey := args.(*ledger.Rekey)
 	old := k.KeyID
 	if rekey {
-		if k, err = f.st.KeyRecord(*k.Successor); err != nil {
+		if k, err = f.st.Key(*k.Successor); err != nil {
 			return nil, err
 		}
 	}
@@ -141,7 +142,7 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 		case after != before.Status:
 			runs = append(runs, f.setOperator(cert, statusBy(after, c, e, at)))
 		case *cert != before:
-			f.st.put(ledger.RecordOperator, ledger.PublicationKey(index), cert)
+			f.st.put(record.KindOperator, record.PublicationKey(index), cert)
 		}
 	}
 	return runs, nil
@@ -149,7 +150,7 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 
 // deviceStatus is the status that a device allows its operator certificates. Every change of holder ends the
 // activation, so the holder needs no check of its own.
-func deviceStatus(k *ledger.KeyRecord) ledger.Status {
+func deviceStatus(k *record.Key) ledger.Status {
 	switch identity := checkIdentityFollowed(k); {
 	case k.Foreign == "" && (k.Activation == nil || k.Activation.Status == ledger.Revoked) || identity != nil && identity.Code == reason.NoValidCertificate:
 		return ledger.Revoked
@@ -162,7 +163,7 @@ func deviceStatus(k *ledger.KeyRecord) ledger.Status {
 // follow records a device's status in one of its operator certificates, and returns the certificate's new status. Only
 // a revocation revokes the certificate. Other actions can find the device revoked after a bulk revocation, and then
 // suspend the certificate at most.
-func follow(c *ledger.OperatorCertificate, device ledger.Status, action ledger.Action) ledger.Status {
+func follow(c *record.OperatorCertificate, device ledger.Status, action ledger.Action) ledger.Status {
 	switch {
 	case c.Status == ledger.Revoked || device == ledger.Revoked && action == ledger.Revoke:
 		return ledger.Revoked
@@ -178,7 +179,7 @@ func follow(c *ledger.OperatorCertificate, device ledger.Status, action ledger.A
 
 // operatorChange validates a status change that names an operator certificate, or the id of a key that has
 // only unproven uses. cert is nil in the second case.
-func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
+func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
 	s := val.fold.st
 	e.Profile = ledger.OperatorProfile
 	if cert != nil && cert.Key != c.Target {
@@ -207,7 +208,7 @@ func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChan
 // operatorAuthority returns the highest authority with which the signers may change an operator certificate. A quorum
 // and the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it.
 // Once that service key has expired or is revoked, the operator's other service keys may too.
-func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange, cert *ledger.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
+func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	switch {
 	case s.quorum(signers):
 		return ledger.ByQuorum, nil
@@ -232,7 +233,7 @@ func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange,
 }
 
 // operatorStep returns why an authority cannot apply a change to an operator certificate, or nil.
-func operatorStep(cert *ledger.OperatorCertificate, c *ledger.StatusChange, by ledger.Authority) *reason.Error {
+func operatorStep(cert *record.OperatorCertificate, c *ledger.StatusChange, by ledger.Authority) *reason.Error {
 	var code reason.Code
 	switch resume := c.Action == ledger.Resume; {
 	case c.Action == ledger.Revoke && !slices.Contains(certificateReasons, c.Reason):
@@ -264,7 +265,7 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 		}
 		return f.blocklistEverywhere(key, *e, at)
 	}
-	var cert *ledger.OperatorCertificate
+	var cert *record.OperatorCertificate
 	if c.LogIndex != nil {
 		var err error
 		if cert, err = f.st.OperatorCertificate(*c.LogIndex); err != nil {
@@ -286,9 +287,9 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 
 // operatorTarget reports whether a status change is aimed at operator certificates, and returns the one that it names,
 // if any. k is the record that the change names, or nil if there is none.
-func (s *State) operatorTarget(c *ledger.StatusChange, k *ledger.KeyRecord) (cert *ledger.OperatorCertificate, ok bool, err error) {
+func (s *State) operatorTarget(c *ledger.StatusChange, k *record.Key) (cert *record.OperatorCertificate, ok bool, err error) {
 	if c.LogIndex != nil {
-		if k != nil && slices.ContainsFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
+		if k != nil && slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
 			return nil, false, nil
 		}
 		cert, err = s.OperatorCertificate(*c.LogIndex)

@@ -7,11 +7,12 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // organisationEffect returns whether a change grants or removes privileges, compared with the current record.
-func organisationEffect(o *ledger.OrgRecord, c *ledger.OrganisationChange) (e effect) {
+func organisationEffect(o *record.Org, c *ledger.OrganisationChange) (e effect) {
 	side := func(more, less bool) {
 		if more {
 			e |= grantsPrivileges
@@ -86,7 +87,7 @@ func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(
 }
 
 // changed returns a copy of an organisation's record with a change applied.
-func changed(o *ledger.OrgRecord, c *ledger.OrganisationChange) *ledger.OrgRecord {
+func changed(o *record.Org, c *ledger.OrganisationChange) *record.Org {
 	next := *o
 	set(&next.LegalName, c.LegalName)
 	set(&next.Roles, c.Roles)
@@ -113,7 +114,7 @@ func set[T any](field, to *T) {
 }
 
 // newAdmins checks an organisation's new list of admin keys. Each added key needs a proof of possession.
-func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) *reason.Error {
+func (r *registry) newAdmins(c *ledger.OrganisationChange, o *record.Org) *reason.Error {
 	if c.AdminM > uint64(len(c.Admins)) {
 		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys", o.Name, c.AdminM, len(c.Admins))
 	}
@@ -140,7 +141,7 @@ func (r *registry) newAdmins(c *ledger.OrganisationChange, o *ledger.OrgRecord) 
 }
 
 // addedAdmins returns the admin keys that a change would add.
-func addedAdmins(o *ledger.OrgRecord, c *ledger.OrganisationChange) (out [][]byte) {
+func addedAdmins(o *record.Org, c *ledger.OrganisationChange) (out [][]byte) {
 	for _, a := range c.Admins {
 		if !slices.ContainsFunc(o.AdminKeys, func(spki []byte) bool { return bytes.Equal(spki, a.SPKI) }) {
 			out = append(out, a.SPKI)
@@ -199,7 +200,7 @@ func (s *State) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
 	}
 	since := s.registry.lastAdminReset(org)
 	for _, k := range s.registry.keys {
-		if k.Owner == org && k.Role != ledger.KeyRoleGovernance && max(k.LogIndex, k.Decision) >= since {
+		if k.Owner == org && k.Role != record.KeyRoleGovernance && max(k.LogIndex, k.Decision) >= since {
 			more++
 		}
 	}
@@ -214,7 +215,7 @@ func (s *State) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
 // that index do not count against them.
 func (r *registry) lastAdminReset(org ledger.OrgID) (index uint64) {
 	for _, k := range r.keys {
-		if k.Owner == org && (k.Role == ledger.KeyRoleAdmin || k.Role == ledger.KeyRoleRetired) {
+		if k.Owner == org && (k.Role == record.KeyRoleAdmin || k.Role == record.KeyRoleRetired) {
 			index = max(index, k.Decision)
 		}
 	}
@@ -251,18 +252,18 @@ func (f *applier) changeOrganisation(c *ledger.OrganisationChange, by provenance
 		for _, spki := range old.AdminKeys {
 			k := *f.st.registry.keys[ledger.Sum(spki)] // another organisation may have taken an unproven key over
 			if k.Owner == c.Organisation && !slices.ContainsFunc(next.AdminKeys, func(k []byte) bool { return bytes.Equal(k, spki) }) {
-				k.Role = ledger.KeyRoleRetired
+				k.Role = record.KeyRoleRetired
 				f.addKey(&k)
 			}
 		}
 		for _, spki := range addedAdmins(old, c) {
-			f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleAdmin, Owner: c.Organisation, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision})
+			f.addKey(&record.RegisteredKey{Role: record.KeyRoleAdmin, Owner: c.Organisation, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision})
 		}
 	}
 	f.putOrganisation(c.Organisation, next)
 }
 
-func (f *applier) putOrganisation(id ledger.OrgID, rec *ledger.OrgRecord) {
+func (f *applier) putOrganisation(id ledger.OrgID, rec *record.Org) {
 	f.st.registry.orgs[id] = rec
-	f.st.put(ledger.RecordOrg, id[:], rec)
+	f.st.put(record.KindOrg, id[:], rec)
 }

@@ -53,7 +53,7 @@ func TestCompromiseReachesEveryCertificate(t *testing.T) {
 		c := on(one, ledger.Revoke, ledger.KeyCompromise)
 		c.SPKI = x.c.SPKI("device/ACME-1")
 		expect(t, x.one(x.change("ACME-1", c), by...), reason.Accepted)
-		k, err := x.head.KeyRecord(ledger.Sum(c.SPKI))
+		k, err := x.head.Key(ledger.Sum(c.SPKI))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,14 +72,14 @@ func TestFirstRevocationKeepsItsDate(t *testing.T) {
 	x := start(t, 1, plenty, nil)
 	index := x.publish(x.c.Device("ACME-1", dns, 0))
 	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.Superseded)), owner...), reason.Accepted)
-	before, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/ACME-1")))
+	before, err := x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-1")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := on(index, ledger.Revoke, ledger.KeyCompromise)
 	c.SPKI = x.c.SPKI("device/ACME-1")
 	expect(t, x.one(x.change("ACME-1", c), "device/ACME-1"), reason.Accepted)
-	after, err := x.head.KeyRecord(ledger.Sum(c.SPKI))
+	after, err := x.head.Key(ledger.Sum(c.SPKI))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -93,8 +94,8 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 }
 
 // proposal returns the record of a proposal by this author.
-func (a author) proposal(p *ledger.Propose) *ledger.ProposalRecord {
-	rec := &ledger.ProposalRecord{Propose: *p, Organisation: a.organisation}
+func (a author) proposal(p *ledger.Propose) *record.Proposal {
+	rec := &record.Proposal{Propose: *p, Organisation: a.organisation}
 	if len(a.members) > 0 {
 		rec.Member = a.members[0]
 	}
@@ -152,7 +153,7 @@ func (val *validator) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledg
 }
 
 // choiceOf returns a member's latest vote, or Abstain if it has not voted.
-func choiceOf(p *ledger.ProposalRecord, member uint64) ledger.Choice {
+func choiceOf(p *record.Proposal, member uint64) ledger.Choice {
 	for _, v := range p.Votes {
 		if v.Member == member {
 			return v.Choice
@@ -162,7 +163,7 @@ func choiceOf(p *ledger.ProposalRecord, member uint64) ledger.Choice {
 }
 
 // openProposal returns the open proposal at a log index, or the reason why there is none.
-func (s *State) openProposal(index uint64) (*ledger.ProposalRecord, *outcome, error) {
+func (s *State) openProposal(index uint64) (*record.Proposal, *outcome, error) {
 	if p := s.registry.proposals[index]; p != nil && p.State == ledger.ProposalOpen {
 		return p, nil, nil
 	}
@@ -175,8 +176,8 @@ func (s *State) openProposal(index uint64) (*ledger.ProposalRecord, *outcome, er
 
 // notOpen returns the reason why there is no open proposal at a log index.
 func (s *State) notOpen(index uint64) (*reason.Error, error) {
-	var p ledger.ProposalRecord
-	ok, err := s.get(ledger.RecordProposal, Uint64Key(index), &p)
+	var p record.Proposal
+	ok, err := s.get(record.KindProposal, Uint64Key(index), &p)
 	switch {
 	case err != nil:
 		return nil, err
@@ -284,13 +285,13 @@ func (f *applier) governed(l *ledger.OpEntry, args any, at uint64) error {
 
 // A tally is the state of a proposal after a vote.
 type tally struct {
-	rec           ledger.ProposalRecord
+	rec           record.Proposal
 	decision      ledger.Decision
 	delayTooShort bool // the proposal now grants privileges, and its delay is below the minimum
 }
 
 // count returns the tally of a proposal after the members in by have cast the vote v.
-func (r *registry) count(p *ledger.ProposalRecord, v *ledger.Vote, by []uint64, m *ledger.MemberSet, c *ledger.ChannelRecord, at uint64) tally {
+func (r *registry) count(p *record.Proposal, v *ledger.Vote, by []uint64, m *ledger.MemberSet, c *record.Channel, at uint64) tally {
 	rec := *p
 	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool { return slices.Contains(by, x.Member) })
 	for _, n := range by {
@@ -350,10 +351,10 @@ func (f *applier) voted(index uint64, c tally, at uint64) error {
 }
 
 // putProposal writes a proposal's record. The caller must have called cloneRegistry.
-func (f *applier) putProposal(index uint64, rec *ledger.ProposalRecord) {
+func (f *applier) putProposal(index uint64, rec *record.Proposal) {
 	delete(f.st.registry.proposals, index)
 	if rec.State.Live() {
 		f.st.registry.proposals[index] = rec
 	}
-	f.st.put(ledger.RecordProposal, Uint64Key(index), rec)
+	f.st.put(record.KindProposal, Uint64Key(index), rec)
 }

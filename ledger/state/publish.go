@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -95,10 +96,10 @@ func (val *validator) findEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Exam
 
 // lineEndorser checks that a line key may endorse a publication. admins is the number of its owner's admins that also
 // signed.
-func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publish) (line *ledger.RegisteredKey, org *ledger.OrgRecord, refused *outcome) {
+func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publish) (line *record.RegisteredKey, org *record.Org, refused *outcome) {
 	r := val.fold.st.registry
 	line = r.keys[id]
-	if line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0 {
+	if line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0 {
 		return nil, nil, refuse(reason.New(reason.NotAPublisher, ""))
 	}
 	org = r.orgs[line.Owner]
@@ -116,7 +117,7 @@ func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publ
 }
 
 // profile checks a certificate against the profile under which it is submitted.
-func (val *validator) profile(p *ledger.Publish, cert *profile.Certificate, org *ledger.OrgRecord) (*profile.Profile, *outcome) {
+func (val *validator) profile(p *ledger.Publish, cert *profile.Certificate, org *record.Org) (*profile.Profile, *outcome) {
 	if val.prof == nil || uint64(val.prof.ID) != p.Profile {
 		prof, ok := knownProfile(p.Profile)
 		if !ok {
@@ -131,7 +132,7 @@ func (val *validator) profile(p *ledger.Publish, cert *profile.Certificate, org 
 }
 
 // grantOf returns what an organisation's registration adds to every profile.
-func grantOf(org *ledger.OrgRecord) profile.Grant {
+func grantOf(org *record.Org) profile.Grant {
 	return profile.Grant{LegacyRSA2048: org.LegacyRSA, SM2: org.SM2}
 }
 
@@ -146,7 +147,7 @@ func knownProfile(id uint64) (*profile.Profile, bool) {
 // alreadyPublished returns the outcome for a key that has another owner or a certificate that is already published, and
 // otherwise nil. It refuses the same content with different signature bytes. ECDSA signatures are malleable, and the
 // existing receipt would not match the new bytes.
-func alreadyPublished(k *ledger.KeyRecord, cert *profile.Certificate, owner ledger.OrgID) *outcome {
+func alreadyPublished(k *record.Key, cert *profile.Certificate, owner ledger.OrgID) *outcome {
 	if k == nil {
 		return nil
 	}
@@ -167,10 +168,10 @@ func alreadyPublished(k *ledger.KeyRecord, cert *profile.Certificate, owner ledg
 
 // unique checks that a key has only one device and a device only one key, and that a known key may have another
 // certificate.
-func (val *validator) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome, error) {
+func (val *validator) unique(k *record.Key, device ledger.Hash) (*outcome, error) {
 	if k == nil {
-		var d ledger.DeviceRecord
-		taken, err := val.fold.st.get(ledger.RecordDevice, device[:], &d)
+		var d record.Device
+		taken, err := val.fold.st.get(record.KindDevice, device[:], &d)
 		if err != nil || !taken {
 			return nil, err
 		}
@@ -193,7 +194,7 @@ func (val *validator) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome,
 			return refuse(reason.New(reason.KeySuspended, "")), nil
 		}
 	}
-	if len(k.Certificates) >= ledger.MaxCertificatesPerKey {
+	if len(k.Certificates) >= record.MaxCertificatesPerKey {
 		return refuse(reason.New(reason.TooManyCertificates, "")), nil
 	}
 	return nil, nil
@@ -201,11 +202,11 @@ func (val *validator) unique(k *ledger.KeyRecord, device ledger.Hash) (*outcome,
 
 // otherKey returns the refusal for publishing a new key for a device that already has one.
 func (val *validator) otherKey(published uint64) (*outcome, error) {
-	p, err := ledger.ReadPublication(val.fold.st.raw, published)
+	p, err := record.ReadPublication(val.fold.st.raw, published)
 	if err != nil {
 		return nil, err
 	}
-	old, err := val.fold.st.KeyRecord(p.Key)
+	old, err := val.fold.st.Key(p.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +221,7 @@ func (val *validator) otherKey(published uint64) (*outcome, error) {
 // certificates can collide only if they have the same key, so a new key needs no lookup.
 //
 // It also refuses a key that is registered in the consortium, and one that has reported its own compromise.
-func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *ledger.KeyRecord, p *ledger.Publish, x *Examined) (*outcome, error) {
+func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *record.Key, p *ledger.Publish, x *Examined) (*outcome, error) {
 	if val.fold.st.registry.reserves(x.SPKI, owner) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
 	}
@@ -241,7 +242,7 @@ func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *ledger.KeyRec
 }
 
 // quota checks the daily and total quotas of the line key, if id is not nil, and then those of its organisation.
-func (val *validator) quota(id *ledger.Hash, line *ledger.RegisteredKey, org *ledger.OrgRecord) (*outcome, error) {
+func (val *validator) quota(id *ledger.Hash, line *record.RegisteredKey, org *record.Org) (*outcome, error) {
 	check := func(key []byte, day, total uint64) (*outcome, error) {
 		u, err := val.fold.st.usage(key, val.header.Time.Day())
 		switch {
@@ -263,7 +264,7 @@ func (val *validator) quota(id *ledger.Hash, line *ledger.RegisteredKey, org *le
 }
 
 // usage returns a usage record, with its daily counts reset if it is from another day.
-func (s *State) usage(key []byte, day uint32) (ledger.Usage, error) {
+func (s *State) usage(key []byte, day uint32) (record.Usage, error) {
 	u, ok := s.pendingUsage(key)
 	if !ok {
 		var err error
@@ -278,27 +279,27 @@ func (s *State) usage(key []byte, day uint32) (ledger.Usage, error) {
 }
 
 // storedUsage returns a usage record as it was before the current block.
-func (s *State) storedUsage(key []byte) (u ledger.Usage, err error) {
-	_, err = s.get(ledger.RecordUsage, key, &u)
+func (s *State) storedUsage(key []byte) (u record.Usage, err error) {
+	_, err = s.get(record.KindUsage, key, &u)
 	return u, err
 }
 
 // pendingUsage returns a usage record if the current block, or a fork within it, has changed it.
-func (s *State) pendingUsage(key []byte) (ledger.Usage, bool) {
+func (s *State) pendingUsage(key []byte) (record.Usage, bool) {
 	for l := s; l != nil && l.counts != nil; l = l.parent {
 		if u := l.counts[string(key)]; u != nil {
 			return *u, true
 		}
 	}
-	return ledger.Usage{}, false
+	return record.Usage{}, false
 }
 
 // setUsage buffers a usage record until the block ends. Every publication changes two of them, so each is encoded only
 // once per block.
-func (s *State) setUsage(key []byte, u ledger.Usage) {
+func (s *State) setUsage(key []byte, u record.Usage) {
 	own := s.counts[string(key)]
 	if own == nil {
-		own = new(ledger.Usage)
+		own = new(record.Usage)
 		s.counts[string(key)] = own
 	}
 	*own = u
@@ -307,7 +308,7 @@ func (s *State) setUsage(key []byte, u ledger.Usage) {
 // writeCounts writes the buffered usage records at the end of a block.
 func (s *State) writeCounts() {
 	for key, u := range s.counts {
-		s.put(ledger.RecordUsage, []byte(key), *u)
+		s.put(record.KindUsage, []byte(key), *u)
 	}
 	s.counts = nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -77,7 +78,7 @@ func TestPublishRefusals(t *testing.T) {
 		{"at its end", plenty, line(0, func(l *ledger.LineKey) { l.Expires = timeOfBlock(2) }), func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.LineKeyNotActive},
 		{"organisation gone", plenty, nil, func(x *chain) {
 			id := ledger.RecordID(ledger.GenesisSeed([16]byte{0, 0, 0, 0, 0, 0, 0, 7}), 2) // after the consortium and the one member
-			x.store.Delete(ledger.RecordOrg, id[:])
+			x.store.Delete(record.KindOrg, id[:])
 			x.reload()
 		}, first, nil, reason.OrganisationState},
 		{"profile not the organisation's", plenty, vendor(func(o *ledger.Organisation) { o.Profiles = []uint64{} }), nil, first, nil, reason.ProfileNotGranted},
@@ -179,7 +180,7 @@ func withBadSignature(der []byte) []byte {
 
 // fill gives ACME-1 n certificates.
 func fill(x *chain, n int) {
-	x.edit(x.c.SPKI("device/ACME-1"), func(k *ledger.KeyRecord) {
+	x.edit(x.c.SPKI("device/ACME-1"), func(k *record.Key) {
 		for len(k.Certificates) < n {
 			k.Certificates = append(k.Certificates, k.Certificates[0])
 		}
@@ -233,7 +234,7 @@ func TestAlreadyPublished(t *testing.T) {
 	again("revoked", reason.AlreadyPublished, "acme-cells/line")
 	x.now = x.now.Add(72 * time.Hour)
 	again("expired", reason.AlreadyPublished, "acme-cells/line")
-	k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/ACME-1")))
+	k, err := x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-1")))
 	if err != nil || len(k.Certificates) != 1 || k.Certificates[0].Status != ledger.Revoked {
 		t.Errorf("%+v, %v", k, err)
 	}
@@ -367,7 +368,7 @@ func TestStatusRefusals(t *testing.T) {
 	step("again", x.change("ACME-1", on(one, ledger.Suspend, 6)), line, reason.AlreadySuspended)
 	step("a higher authority takes it over", x.change("ACME-1", since(on(one, ledger.Suspend, 6), by)), owner, reason.Accepted)
 	step("the higher authority again", x.change("ACME-1", on(one, ledger.Suspend, 6)), owner, reason.AlreadySuspended)
-	x.edit(x.c.SPKI("device/ACME-1"), func(k *ledger.KeyRecord) { k.Certificates[0].Authority = ledger.ByQuorum })
+	x.edit(x.c.SPKI("device/ACME-1"), func(k *record.Key) { k.Certificates[0].Authority = ledger.ByQuorum })
 	step("suspended by the quorum", x.change("ACME-1", on(one, ledger.Resume, 8)), owner, reason.HigherAuthority)
 	step("revoke what the quorum suspended", x.change("ACME-1", on(one, ledger.Revoke, 4)), owner, reason.HigherAuthority)
 	step("revoked by the quorum", x.change("ACME-1", on(one, ledger.Revoke, 4)), []string{govA}, reason.Accepted)
@@ -384,7 +385,7 @@ func TestStatusRefusals(t *testing.T) {
 	x.now = x.now.Add(24 * time.Hour)
 	step("the next day", x.change("ACME-2", on(two, ledger.Suspend, 6)), line, reason.Accepted)
 	step("resume it", x.change("ACME-2", on(two, ledger.Resume, 8)), owner, reason.Accepted)
-	k, err := x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/ACME-2")))
+	k, err := x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-2")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -397,7 +398,7 @@ func TestStatusRefusals(t *testing.T) {
 	step("revoke the last", x.change("ACME-2", on(two, ledger.Revoke, 4)), owner, reason.Accepted)
 	step("blocklist the key", x.change("ACME-2", onKey(ledger.Revoke, 4)), owner, reason.Accepted)
 	step("blocklist it again", x.change("ACME-2", onKey(ledger.Revoke, 4)), owner, reason.AlreadyRevoked)
-	if k, err = x.head.KeyRecord(ledger.Sum(x.c.SPKI("device/ACME-2"))); err != nil || !k.Blocklisted || k.Certificates[0].Reason != 4 {
+	if k, err = x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-2"))); err != nil || !k.Blocklisted || k.Certificates[0].Reason != 4 {
 		t.Errorf("%+v, %v", k, err)
 	}
 }

@@ -6,12 +6,13 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // A Scanner is a Store that can also list the records with a prefix whose keys sort after a given key.
 type Scanner interface {
 	Store
-	Scan(kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error]
+	Scan(kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error]
 }
 
 // On returns a copy of a final state that reads from a snapshot of its store. The copy shares nothing mutable with s,
@@ -93,12 +94,12 @@ func (h *queryHost) Scan(prefix, after string) iter.Seq2[string, []byte] {
 		if !h.Charge(contract.ReadWork) || after > prefix && !strings.HasPrefix(after, prefix) {
 			return
 		}
-		for record, err := range h.snapshot.Scan(ledger.RecordValue, ledger.ContractKey(name, []byte(prefix)), ledger.ContractKey(name, []byte(after))) {
-			var v ledger.ValueRecord
-			if h.failed(err) || h.failed(ledger.Decode(record.Value, &v)) || !h.Charge(contract.ReadWork) {
+		for rec, err := range h.snapshot.Scan(record.KindValue, record.ContractKey(name, []byte(prefix)), record.ContractKey(name, []byte(after))) {
+			var v record.Value
+			if h.failed(err) || h.failed(ledger.Decode(rec.Value, &v)) || !h.Charge(contract.ReadWork) {
 				return
 			}
-			if len(v.Value) > 0 && !yield(string(record.Key[len(name)+1:]), v.Value) {
+			if len(v.Value) > 0 && !yield(string(rec.Key[len(name)+1:]), v.Value) {
 				return
 			}
 		}

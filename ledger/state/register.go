@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -39,7 +40,7 @@ func (f *applier) register(l *ledger.OpEntry, args any, at uint64) error {
 	case *ledger.CA:
 		return f.addCA(a, at)
 	case *ledger.LineKey:
-		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleLine, Owner: a.Owner, SPKI: a.SPKI, Line: a, LogIndex: at})
+		f.addKey(&record.RegisteredKey{Role: record.KeyRoleLine, Owner: a.Owner, SPKI: a.SPKI, Line: a, LogIndex: at})
 		f.addInitialRights(a)
 	default:
 		return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadEntries, args)
@@ -48,7 +49,7 @@ func (f *applier) register(l *ledger.OpEntry, args any, at uint64) error {
 }
 
 func (f *applier) bootstrap(c *ledger.Consortium, at uint64) error {
-	m, err := newMemberSet(ledger.MemberSetRecord{Document: c.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: at})
+	m, err := newMemberSet(record.StoredMemberSet{Document: c.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: at})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, err)
 	}
@@ -69,27 +70,27 @@ type provenance struct {
 // addOrganisation writes an organisation and its admin keys. Like addNamespace and addKey, it requires that the caller
 // has called cloneRegistry.
 func (f *applier) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by provenance) {
-	f.putOrganisation(id, &ledger.OrgRecord{Organisation: *o, LogIndex: by.logIndex, Decision: by.decision})
+	f.putOrganisation(id, &record.Org{Organisation: *o, LogIndex: by.logIndex, Decision: by.decision})
 	for _, spki := range o.AdminKeys {
-		f.addKey(&ledger.RegisteredKey{Role: ledger.KeyRoleAdmin, Owner: id, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision,
+		f.addKey(&record.RegisteredKey{Role: record.KeyRoleAdmin, Owner: id, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision,
 			Unproven: f.head.Height > 0})
 	}
 }
 
 func (f *applier) addNamespace(id ledger.OrgID, n *ledger.Namespace, by provenance) {
-	f.putNamespace(id, &ledger.NamespaceRecord{Namespace: *n, LogIndex: by.logIndex, Decision: by.decision})
+	f.putNamespace(id, &record.GrantedNamespace{Namespace: *n, LogIndex: by.logIndex, Decision: by.decision})
 }
 
-func (f *applier) addKey(k *ledger.RegisteredKey) {
+func (f *applier) addKey(k *record.RegisteredKey) {
 	id := ledger.Sum(k.SPKI)
 	f.st.registry.keys[id] = k
-	f.st.put(ledger.RecordRegistry, id[:], k)
+	f.st.put(record.KindRegistry, id[:], k)
 }
 
 // Loader is a Store that can iterate over its records in key order.
 type Loader interface {
 	Store
-	Records(kind ledger.RecordKind, prefix []byte) iter.Seq2[ledger.Record, error]
+	Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error]
 }
 
 // Load reads the final state from a store. It loads the registry into memory, and rebuilds the filter and the status
@@ -110,7 +111,7 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 	s := Empty(store)
 	s.frontier, s.filter.partial = frontier, true
-	if ok, err := s.get(ledger.RecordChannel, nil, &s.channel); err != nil || !ok {
+	if ok, err := s.get(record.KindChannel, nil, &s.channel); err != nil || !ok {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
 	if s.channel.Size != frontier.Size() {
@@ -120,17 +121,17 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 		return nil, fmt.Errorf("loading the state: the member sets: %w", err)
 	}
 	err := firstError(
-		load(store, ledger.RecordOrg, len(ledger.OrgID{}), func(k []byte, v *ledger.OrgRecord) { s.registry.orgs[ledger.OrgID(k)] = v }),
-		load(store, ledger.RecordNamespace, len(ledger.OrgID{}), func(k []byte, v *ledger.NamespaceRecord) { s.registry.add(ledger.OrgID(k), v) }),
-		load(store, ledger.RecordRegistry, len(ledger.Hash{}), func(k []byte, v *ledger.RegisteredKey) { s.registry.keys[ledger.Hash(k)] = v }),
-		load(store, ledger.RecordCA, len(ledger.Hash{}), func(k []byte, v *ledger.CARecord) { s.registry.putCA(ledger.Hash(k), v) }),
-		load(store, ledger.RecordProposal, 8, func(k []byte, v *ledger.ProposalRecord) {
+		load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) { s.registry.orgs[ledger.OrgID(k)] = v }),
+		load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) { s.registry.add(ledger.OrgID(k), v) }),
+		load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) { s.registry.keys[ledger.Hash(k)] = v }),
+		load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) { s.registry.putCA(ledger.Hash(k), v) }),
+		load(store, record.KindProposal, 8, func(k []byte, v *record.Proposal) {
 			if v.State.Live() {
 				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
 			}
 		}),
-		load(store, ledger.RecordMemberStatus, 8, func(k []byte, v *ledger.MemberStatus) { s.registry.memberStatus[binary.BigEndian.Uint64(k)] = v }),
-		load(store, ledger.RecordFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
+		load(store, record.KindMemberStatus, 8, func(k []byte, v *ledger.MemberStatus) { s.registry.memberStatus[binary.BigEndian.Uint64(k)] = v }),
+		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
 		s.loadRules(store), s.loadCrashes(store), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
@@ -147,7 +148,7 @@ func firstError(errs ...error) error {
 	return nil
 }
 
-func load[T any](store Loader, kind ledger.RecordKind, size int, add func(key []byte, v *T)) error {
+func load[T any](store Loader, kind record.Kind, size int, add func(key []byte, v *T)) error {
 	for rec, err := range store.Records(kind, nil) {
 		if err != nil {
 			return err
@@ -168,7 +169,7 @@ func load[T any](store Loader, kind ledger.RecordKind, size int, add func(key []
 // another goroutine uses those states and writes their records, if the store allows that.
 func (s *State) LoadFilter(ctx context.Context, store Loader) error {
 	stored := NewFilter()
-	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordDevice, ledger.RecordCertID, ledger.RecordUnprovenKey, ledger.RecordOperatorDER} {
+	for _, kind := range []record.Kind{record.KindKey, record.KindDevice, record.KindCertID, record.KindUnprovenKey, record.KindOperatorDER} {
 		for rec, err := range store.Records(kind, nil) {
 			if err := firstError(err, ctx.Err()); err != nil {
 				return err
@@ -195,7 +196,7 @@ func (s *State) loadChunks(store Loader) error {
 	for i := range hashes {
 		hashes[i] = tlog.LeafHash(zero[:])
 	}
-	for rec, err := range store.Records(ledger.RecordChunk, nil) {
+	for rec, err := range store.Records(record.KindChunk, nil) {
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -158,7 +159,7 @@ const enterprises = "1.3.6.1.4.1"
 // checkNoOverlap checks that a new namespace overlaps no active namespace of its type, except those that it is
 // delegated from.
 func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
-	from := map[*ledger.NamespaceRecord]bool{}
+	from := map[*record.GrantedNamespace]bool{}
 	for id := n.Parent; id != nil; id = r.namespaces[*id].Parent {
 		from[r.namespaces[*id]] = true
 	}

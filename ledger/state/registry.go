@@ -9,17 +9,18 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // A registry holds in memory the small records that validation needs all the time, such as organisations, namespaces
 // and keys. States share a registry, and copy it before they change it.
 type registry struct {
-	orgs         map[ledger.OrgID]*ledger.OrgRecord
-	namespaces   map[ledger.OrgID]*ledger.NamespaceRecord
-	keys         map[ledger.Hash]*ledger.RegisteredKey
-	proposals    map[uint64]*ledger.ProposalRecord // open and waiting proposals, by log index
-	cas          map[ledger.Hash]*ledger.CARecord  // by SHA-256 of the certificate
+	orgs         map[ledger.OrgID]*record.Org
+	namespaces   map[ledger.OrgID]*record.GrantedNamespace
+	keys         map[ledger.Hash]*record.RegisteredKey
+	proposals    map[uint64]*record.Proposal       // open and waiting proposals, by log index
+	cas          map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
 	caKeys       map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
 	delegated    map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
 	named        map[nameKey][]ledger.OrgID        // the active namespaces by name
@@ -36,16 +37,16 @@ type registry struct {
 // A memberSet is a parsed member set with its record.
 type memberSet struct {
 	*ledger.MemberSet
-	ledger.MemberSetRecord
+	record.StoredMemberSet
 	governance map[ledger.Hash]uint64 // member numbers by governance key id
 }
 
-func newMemberSet(r ledger.MemberSetRecord) (*memberSet, error) {
+func newMemberSet(r record.StoredMemberSet) (*memberSet, error) {
 	m, err := ledger.ParseMemberSet(r.Document)
 	if err != nil {
 		return nil, fmt.Errorf("reading a stored member set: %w", err)
 	}
-	s := &memberSet{MemberSet: m, MemberSetRecord: r, governance: map[ledger.Hash]uint64{}}
+	s := &memberSet{MemberSet: m, StoredMemberSet: r, governance: map[ledger.Hash]uint64{}}
 	for _, x := range m.Members {
 		s.governance[ledger.Sum(x.Keys[ledger.KeyGovernance])] = x.Number
 	}
@@ -53,8 +54,8 @@ func newMemberSet(r ledger.MemberSetRecord) (*memberSet, error) {
 }
 
 func newRegistry() *registry {
-	return &registry{map[ledger.OrgID]*ledger.OrgRecord{}, map[ledger.OrgID]*ledger.NamespaceRecord{},
-		map[ledger.Hash]*ledger.RegisteredKey{}, map[uint64]*ledger.ProposalRecord{}, map[ledger.Hash]*ledger.CARecord{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{},
+	return &registry{map[ledger.OrgID]*record.Org{}, map[ledger.OrgID]*record.GrantedNamespace{},
+		map[ledger.Hash]*record.RegisteredKey{}, map[uint64]*record.Proposal{}, map[ledger.Hash]*record.CA{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{},
 		map[nameKey][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
 		map[string]*ledger.FurtherChannel{}, map[uint64]*ledger.MemberStatus{}, newCrashBook()}
 }
@@ -84,8 +85,8 @@ func (r *registry) memberKey(id ledger.Hash) bool {
 }
 
 // signer returns the registered key with the given id if it may sign transactions, and otherwise nil.
-func (r *registry) signer(id ledger.Hash) *ledger.RegisteredKey {
-	if k := r.keys[id]; k != nil && k.Role != ledger.KeyRoleRetired && k.Role != ledger.KeyRoleCA {
+func (r *registry) signer(id ledger.Hash) *record.RegisteredKey {
+	if k := r.keys[id]; k != nil && k.Role != record.KeyRoleRetired && k.Role != record.KeyRoleCA {
 		return k
 	}
 	return nil
@@ -94,7 +95,7 @@ func (r *registry) signer(id ledger.Hash) *ledger.RegisteredKey {
 // admins counts how many of the signers are admin keys of an organisation.
 func (r *registry) admins(org ledger.OrgID, signers []ledger.Hash) (n uint64) {
 	for _, id := range signers {
-		if k := r.keys[id]; k != nil && k.Role == ledger.KeyRoleAdmin && k.Owner == org {
+		if k := r.keys[id]; k != nil && k.Role == record.KeyRoleAdmin && k.Owner == org {
 			n++
 		}
 	}

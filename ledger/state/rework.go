@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -17,7 +18,7 @@ func (val *validator) approveRework(tx *ledger.Parsed, a *ledger.Rework, e *ledg
 	s, id := val.fold.st, a.Batch()
 	line := s.registry.keys[a.LineKey]
 	switch {
-	case line == nil || line.Role != ledger.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
+	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return refuse(reason.New(reason.NotAPublisher, "")), nil
 	case !s.enoughAdmins(line.Owner, tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
@@ -42,13 +43,13 @@ func (f *applier) approveRework(l *ledger.OpEntry, a *ledger.Rework, at uint64) 
 		return err
 	}
 	b.Rework = &ledger.Approval{Root: a.Root, Before: min(a.Before, at), Expires: l.Effects.Time + ledger.ReworkWindow}
-	f.st.put(ledger.RecordBatch, id[:], *b)
+	f.st.put(record.KindBatch, id[:], *b)
 	return nil
 }
 
 // reworked checks that an approval covers a rekey of the device k. It returns the transaction as if the batch's line
 // key had signed it instead of the uploader.
-func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *ledger.KeyRecord) (*ledger.Parsed, *outcome, error) {
+func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key) (*ledger.Parsed, *outcome, error) {
 	s, pub, signers := val.fold.st, ledger.PublicationOf(a), tx.Tx.Signers
 	b, err := s.batch(a.Rework.Batch[:])
 	switch {
@@ -60,7 +61,7 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *ledger.Key
 	case a.Previous >= b.Rework.Before:
 		return nil, refuse(reason.New(reason.LifecycleChanged, "")), nil
 	case a.CA != nil && !k.HolderID.IsZero():
-		// The owner could otherwise copy any public key into a record that the holder holds. See ledger.HeldID.
+		// The owner could otherwise copy any public key into a record that the holder holds. See record.HeldID.
 		return nil, refuse(reason.New(reason.ReworkUnproven, "")), nil
 	}
 	if !slices.Contains(signers, b.LineKey) {

@@ -6,12 +6,13 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // reworkOf returns the approval of a batch of three publications, and the rekey that the first of them makes.
-func (x *operatorChain) reworkOf(k *ledger.KeyRecord, publication []byte) (*ledger.Rework, *ledger.Rekey) {
+func (x *operatorChain) reworkOf(k *record.Key, publication []byte) (*ledger.Rework, *ledger.Rekey) {
 	root, paths := ledger.ReworkTree([]ledger.Hash{ledger.ReworkLeaf(ledger.Sum(publication)), {1}, {2}})
 	approval := &ledger.Rework{LineKey: x.c.Signer(batchLine).KeyID(), Root: root, Before: k.LastEvent() + 1}
 	p := state.Examine(publication).Args.(*ledger.Publish)

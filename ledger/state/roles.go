@@ -6,12 +6,13 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // appointments returns the roles that an organisation has given a key in a contract.
-func (s *State) appointments(name string, key ledger.Hash, by ledger.OrgID) (list []ledger.Appointment, err error) {
-	_, err = s.get(ledger.RecordRoles, ledger.RolesKey(name, key, by), &list)
+func (s *State) appointments(name string, key ledger.Hash, by ledger.OrgID) (list []record.Appointment, err error) {
+	_, err = s.get(record.KindRoles, record.RolesKey(name, key, by), &list)
 	return list, err
 }
 
@@ -105,7 +106,7 @@ func (s *State) checkAppointingKey(key ledger.Hash, a *ledger.Appoint) (*outcome
 		return nil, err
 	}
 	if a.Withdraw {
-		if lost, err := s.raw(ledger.RecordCallRight, ledger.CallRightKey(key, a.Contract)); lost != nil || err != nil {
+		if lost, err := s.raw(record.KindCallRight, record.CallRightKey(key, a.Contract)); lost != nil || err != nil {
 			return nil, err
 		}
 	}
@@ -130,7 +131,7 @@ func (f *applier) appoint(l *ledger.OpEntry, a *ledger.Appoint) error {
 	if err != nil {
 		return err
 	}
-	f.st.put(ledger.RecordRoles, ledger.RolesKey(a.Contract, a.Key, a.Organisation), list)
+	f.st.put(record.KindRoles, record.RolesKey(a.Contract, a.Key, a.Organisation), list)
 	if a.Withdraw {
 		return nil
 	}
@@ -139,12 +140,12 @@ func (f *applier) appoint(l *ledger.OpEntry, a *ledger.Appoint) error {
 
 // appointed returns a key's roles from one organisation after an appointment or a withdrawal, or why it is refused.
 // Only admins, whose authority is ByOwner, can change the roles of devices and service keys.
-func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]ledger.Appointment, *reason.Error, error) {
-	record, err := ledger.ReadContract(s.raw, a.Contract)
+func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]record.Appointment, *reason.Error, error) {
+	rec, err := record.ReadContract(s.raw, a.Contract)
 	if err != nil {
 		return nil, nil, err
 	}
-	if record == nil {
+	if rec == nil {
 		return nil, reason.New(reason.UnknownContract, "%s", a.Contract), nil
 	}
 	list, err := s.appointments(a.Contract, a.Key, a.Organisation)
@@ -155,16 +156,16 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Mil
 		list, refusal := withdrawn(list, a, by)
 		return list, refusal, nil
 	}
-	k, err := s.KeyRecord(a.Key)
+	k, err := s.Key(a.Key)
 	if err != nil {
 		return nil, nil, err
 	}
-	imported, err := s.raw(ledger.RecordImported, a.Key[:])
+	imported, err := s.raw(record.KindImported, a.Key[:])
 	if err != nil {
 		return nil, nil, err
 	}
 	registered := s.registry.provenKey(a.Key)
-	role := ledger.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil && imported == nil}
+	role := record.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil && imported == nil}
 	switch {
 	case !s.active(a.Organisation):
 		return nil, reason.New(reason.OrganisationState, ""), nil
@@ -182,8 +183,8 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Mil
 }
 
 // withdrawn removes the roles that a withdrawal names.
-func withdrawn(list []ledger.Appointment, a *ledger.Appoint, by ledger.Authority) ([]ledger.Appointment, *reason.Error) {
-	var kept []ledger.Appointment
+func withdrawn(list []record.Appointment, a *ledger.Appoint, by ledger.Authority) ([]record.Appointment, *reason.Error) {
+	var kept []record.Appointment
 	for _, r := range list {
 		switch {
 		case a.Role != "" && r.Role != a.Role, a.Scope != "" && r.Scope != a.Scope:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -57,7 +58,7 @@ func (b ruleBook) newest(s ledger.RuleScope) (ruleFrom, bool) {
 // restores reports whether a change restores a scope's previous rule, and that rule was replaced less than the minimum
 // activation delay ago. Such a change needs no delay. Otherwise a rule that is too strict would take effect at once,
 // but could be reverted only after the delay.
-func (b ruleBook) restores(a *ledger.RuleChange, c *ledger.ChannelRecord) bool {
+func (b ruleBook) restores(a *ledger.RuleChange, c *record.Channel) bool {
 	now, before := b[a.Scope()], ledger.Hash{}
 	if a.Text != "" {
 		before = ledger.TextHash(a.Text)
@@ -124,16 +125,16 @@ func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 // setRule applies a checked change of an admission rule. The caller must have called cloneRegistry.
 func (f *applier) setRule(a *ledger.RuleChange, by provenance) {
 	book, from := f.st.registry.book, f.head.Height+1
-	rec := ledger.RuleRecord{Text: a.Text, LogIndex: by.logIndex, Decision: by.decision, Since: f.head.Time}
+	rec := record.Rule{Text: a.Text, LogIndex: by.logIndex, Decision: by.decision, Since: f.head.Time}
 	if old, ok := book.at(a.Scope(), f.head.Height); ok {
 		rec.Before = &old.digest
 	}
 	book.set(a.Scope(), ruleOf(&rec, from))
-	f.st.put(ledger.RecordRule, ledger.RuleKey(a.Scope(), from), rec)
+	f.st.put(record.KindRule, record.RuleKey(a.Scope(), from), rec)
 }
 
 // ruleOf converts a stored rule to its in-memory form.
-func ruleOf(v *ledger.RuleRecord, from uint64) ruleFrom {
+func ruleOf(v *record.Rule, from uint64) ruleFrom {
 	r := ruleFrom{from: from, text: v.Text, digest: ledger.TextHash(v.Text), since: v.Since}
 	if v.Before != nil {
 		r.before = *v.Before
@@ -144,8 +145,8 @@ func ruleOf(v *ledger.RuleRecord, from uint64) ruleFrom {
 // loadRules reads the newest rule of each scope, which sorts first in the store. The store has only final blocks, so
 // that rule applies at the next height.
 func (s *State) loadRules(store Loader) error {
-	return load(store, ledger.RecordRule, ledger.RuleKeySize, func(k []byte, v *ledger.RuleRecord) {
-		scope, from, err := ledger.ParseRuleKey(k)
+	return load(store, record.KindRule, ledger.RuleKeySize, func(k []byte, v *record.Rule) {
+		scope, from, err := record.ParseRuleKey(k)
 		if err == nil && s.registry.book[scope] == nil {
 			s.registry.book[scope] = []ruleFrom{ruleOf(v, from)}
 		}
@@ -153,7 +154,7 @@ func (s *State) loadRules(store Loader) error {
 }
 
 // rules runs the admission rules whose scopes include a publication. All of them must accept it.
-func (val *validator) rules(kind string, line *ledger.RegisteredKey, org *ledger.OrgRecord, prof *profile.Profile, x *Examined, e *ledger.Effects) (*outcome, error) {
+func (val *validator) rules(kind string, line *record.RegisteredKey, org *record.Org, prof *profile.Profile, x *Examined, e *ledger.Effects) (*outcome, error) {
 	r := val.fold.st.registry
 	if len(r.book) == 0 {
 		return nil, nil // most channels have no admission rules
@@ -191,7 +192,7 @@ func evaluateRule(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerd
 }
 
 // candidate returns the input to the admission rules for a publication with the effects e.
-func candidate(kind string, r *registry, org *ledger.OrgRecord, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects) *ledger.Candidate {
+func candidate(kind string, r *registry, org *record.Org, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects) *ledger.Candidate {
 	c := &ledger.Candidate{
 		Kind: kind, Time: e.Time, Size: len(cert.Raw), Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
 		NameEvidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession),
@@ -234,8 +235,8 @@ type Endorsement struct {
 	CA           bool            // Key belongs to a CA
 	NoPossession bool            // with CA: a line key signed the transaction instead of the certificate's key
 	Line         *ledger.LineKey // the line key; for a CA or admins, only the owner and namespaces are set
-	Organisation *ledger.OrgRecord
-	Namespaces   map[ledger.OrgID]*ledger.NamespaceRecord // the records of Line's namespaces
+	Organisation *record.Org
+	Namespaces   map[ledger.OrgID]*record.GrantedNamespace // the records of Line's namespaces
 }
 
 // recordEvidence records in the effects on what evidence a publication or rekey would be accepted.

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -104,8 +105,8 @@ func TestRuleScopeAndDuration(t *testing.T) {
 
 	// The history of each scope's rules can be read back.
 	var texts []string
-	for rec, err := range x.store.Records(ledger.RecordRule, ledger.RuleKey(ledger.RuleScope{Profile: 1, Organisation: acme}, 0)[:24]) {
-		var r ledger.RuleRecord
+	for rec, err := range x.store.Records(record.KindRule, record.RuleKey(ledger.RuleScope{Profile: 1, Organisation: acme}, 0)[:24]) {
+		var r record.Rule
 		if err == nil {
 			err = ledger.Decode(rec.Value, &r)
 		}
@@ -330,7 +331,7 @@ func TestRulesRunAfterOtherChecks(t *testing.T) {
 }
 
 // stored reads a record that must exist.
-func stored[T any](x *chain, kind ledger.RecordKind, key []byte) *T {
+func stored[T any](x *chain, kind record.Kind, key []byte) *T {
 	x.t.Helper()
 	raw, err := x.store.Get(state.Key(kind, key))
 	v := new(T)
@@ -348,11 +349,11 @@ func TestRuleInput(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	acme := organisation(t, x, "acme-cells")
 	endorser := ledger.Sum(x.c.SPKI("acme-cells/line"))
-	line := stored[ledger.RegisteredKey](x, ledger.RecordRegistry, endorser[:]).Line
-	v := state.Endorsement{Key: endorser, Line: line, Organisation: stored[ledger.OrgRecord](x, ledger.RecordOrg, acme[:]),
-		Namespaces: map[ledger.OrgID]*ledger.NamespaceRecord{}}
+	line := stored[record.RegisteredKey](x, record.KindRegistry, endorser[:]).Line
+	v := state.Endorsement{Key: endorser, Line: line, Organisation: stored[record.Org](x, record.KindOrg, acme[:]),
+		Namespaces: map[ledger.OrgID]*record.GrantedNamespace{}}
 	for _, id := range line.Namespaces {
-		v.Namespaces[id] = stored[ledger.NamespaceRecord](x, ledger.RecordNamespace, id[:])
+		v.Namespaces[id] = stored[record.GrantedNamespace](x, record.KindNamespace, id[:])
 	}
 	cert, err := profile.Parse(x.c.Device("ACME-1", dns, 0))
 	if err != nil {

@@ -1,6 +1,9 @@
 package state
 
-import "github.com/quorate-pki/quorate/ledger"
+import (
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+)
 
 // KeyKind names the keys of an organisation that share an [Account]. Its value is part of a record's key.
 type KeyKind string
@@ -33,7 +36,7 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 	if registered != nil && !registered.Unproven {
 		return s.registeredAccount(registered, tx.Tx.Signers), nil
 	}
-	k, err := s.KeyRecord(id)
+	k, err := s.Key(id)
 	if err != nil {
 		return Account{}, err
 	}
@@ -64,8 +67,8 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 }
 
 // registeredAccount returns the account of the key k, which is the first of the signers.
-func (s *State) registeredAccount(k *ledger.RegisteredKey, signers []ledger.Hash) Account {
-	keys := [...]KeyKind{ledger.KeyRoleLine: LineKeys, ledger.KeyRoleAdmin: AdminKeys, ledger.KeyRoleGovernance: GovernanceKeys}[k.Role]
+func (s *State) registeredAccount(k *record.RegisteredKey, signers []ledger.Hash) Account {
+	keys := [...]KeyKind{record.KeyRoleLine: LineKeys, record.KeyRoleAdmin: AdminKeys, record.KeyRoleGovernance: GovernanceKeys}[k.Role]
 	if keys == LineKeys && !s.Entitled(signers[0]) || keys == AdminKeys && !s.enoughAdmins(k.Owner, signers) {
 		keys = WeakKeys
 	}

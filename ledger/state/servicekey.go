@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -14,7 +15,7 @@ func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64
 	why := absent
 	for _, id := range signers {
 		switch k := s.registry.keys[id]; {
-		case k == nil || k.Role != ledger.KeyRoleLine || k.Owner != org || !k.Line.IsService():
+		case k == nil || k.Role != record.KeyRoleLine || k.Owner != org || !k.Line.IsService():
 		case k.Line.Rights&right == 0:
 			why = reason.RightMissing
 		case s.needsCountersignature(k):
@@ -39,7 +40,7 @@ func (s *State) actsFor(signers []ledger.Hash, org ledger.OrgID, right uint64, n
 
 // serviceActivates checks that a service key of the holder may activate a device. It may not undo a revocation of the
 // activation, unless the activation only ended because the device's key was blocklisted.
-func (s *State) serviceActivates(signers []ledger.Hash, k *ledger.KeyRecord, now ledger.Millis) *reason.Error {
+func (s *State) serviceActivates(signers []ledger.Hash, k *record.Key, now ledger.Millis) *reason.Error {
 	if _, refusal := s.serviceKey(signers, k.Holder(), ledger.RightActivate, now, reason.NotTheHolder); refusal != nil {
 		return refusal
 	}
@@ -50,7 +51,7 @@ func (s *State) serviceActivates(signers []ledger.Hash, k *ledger.KeyRecord, now
 }
 
 // activationRevoked reports whether the holder's admins or a quorum revoked the holder's activation of a device.
-func activationRevoked(k *ledger.KeyRecord) bool {
+func activationRevoked(k *record.Key) bool {
 	u := k.Activation
 	return slices.Contains(k.Denied, k.Holder()) || u != nil && u.Status == ledger.Revoked && u.Authority >= ledger.ByHolder
 }

@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -37,12 +38,12 @@ type State struct {
 	parent   *State
 	store    Store
 	writes   map[string][]byte
-	counts   map[string]*ledger.Usage // usage records changed by the block in progress; nil once it ends
+	counts   map[string]*record.Usage // usage records changed by the block in progress; nil once it ends
 	registry *registry
 	filter   *Filter
 	chunks   *tlog.ChunkTree
 	frontier tlog.Frontier
-	channel  ledger.ChannelRecord
+	channel  record.Channel
 }
 
 // Empty returns the state before genesis.
@@ -53,7 +54,7 @@ func Empty(store Store) *State {
 // next returns a writable child layer, sized for the given number of operations.
 func (s *State) next(operations int) *State {
 	const each = 4 // a publication writes its own record and those of its key, device and CertID
-	return &State{parent: s, store: s.store, writes: make(map[string][]byte, each*operations+8), counts: map[string]*ledger.Usage{}, registry: s.registry, filter: s.filter,
+	return &State{parent: s, store: s.store, writes: make(map[string][]byte, each*operations+8), counts: map[string]*record.Usage{}, registry: s.registry, filter: s.filter,
 		chunks: s.chunks, frontier: s.frontier.Clone(), channel: s.channel}
 }
 
@@ -64,7 +65,7 @@ func (s *State) Detach() { s.parent = nil }
 func (s *State) Writes() map[string][]byte { return s.writes }
 
 // Channel returns the channel's record.
-func (s *State) Channel() ledger.ChannelRecord { return s.channel }
+func (s *State) Channel() record.Channel { return s.channel }
 
 // Size returns the number of log entries.
 func (s *State) Size() uint64 { return s.frontier.Size() }
@@ -109,7 +110,7 @@ func (s *State) MemberLinks(from uint64) (out []ledger.MemberSetLink) {
 }
 
 // Key returns the store key of a record.
-func Key(kind ledger.RecordKind, key []byte) []byte {
+func Key(kind record.Kind, key []byte) []byte {
 	b := make([]byte, 0, 1+len(key))
 	return append(append(b, byte(kind)), key...)
 }
@@ -118,22 +119,22 @@ func Key(kind ledger.RecordKind, key []byte) []byte {
 func Uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // filtered reports whether the Filter covers a record. It covers those that publications look up and rarely find.
-func filtered(kind ledger.RecordKind, key []byte) bool {
+func filtered(kind record.Kind, key []byte) bool {
 	switch kind {
-	case ledger.RecordKey, ledger.RecordDevice, ledger.RecordUnprovenKey, ledger.RecordOperatorDER:
+	case record.KindKey, record.KindDevice, record.KindUnprovenKey, record.KindOperatorDER:
 		return true
-	case ledger.RecordCertID:
-		return len(key) == len(ledger.Hash{}) // only the keys from ledger.SerialKey
+	case record.KindCertID:
+		return len(key) == len(ledger.Hash{}) // only the keys from record.SerialKey
 	}
 	return false
 }
 
 // get decodes a record into v, and reports whether the record exists.
-func (s *State) get(kind ledger.RecordKind, key []byte, v any) (bool, error) {
-	return ledger.GetRecord(s.raw).Into(kind, key, v)
+func (s *State) get(kind record.Kind, key []byte, v any) (bool, error) {
+	return record.Getter(s.raw).Into(kind, key, v)
 }
 
-func (s *State) raw(kind ledger.RecordKind, key []byte) ([]byte, error) {
+func (s *State) raw(kind record.Kind, key []byte) ([]byte, error) {
 	if filtered(kind, key) && !s.filter.MayHave(key) {
 		return nil, nil
 	}
@@ -151,12 +152,12 @@ func (s *State) raw(kind ledger.RecordKind, key []byte) ([]byte, error) {
 }
 
 // put encodes a record and writes it to this layer.
-func (s *State) put(kind ledger.RecordKind, key []byte, v any) {
+func (s *State) put(kind record.Kind, key []byte, v any) {
 	s.write(kind, key, ledger.Encode(v))
 }
 
 // write writes an encoded record to this layer.
-func (s *State) write(kind ledger.RecordKind, key, v []byte) {
+func (s *State) write(kind record.Kind, key, v []byte) {
 	if filtered(kind, key) && s.filter != nil { // a dry run on a snapshot has no filter
 		s.filter.Add(key)
 	}
@@ -166,7 +167,7 @@ func (s *State) write(kind ledger.RecordKind, key, v []byte) {
 
 // Chunk returns status chunk n. A chunk that was never written is all zeros.
 func (s *State) Chunk(n uint64) (c ledger.Chunk, err error) {
-	raw, err := s.raw(ledger.RecordChunk, Uint64Key(n))
+	raw, err := s.raw(record.KindChunk, Uint64Key(n))
 	if err != nil {
 		return c, err
 	}
@@ -184,7 +185,7 @@ func (s *State) setStatus(index uint64, st ledger.Status) error {
 // setStatuses sets the status of the entries in [first, end), which must lie in one chunk.
 func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
 	n := first / ledger.ChunkEntries
-	key := Key(ledger.RecordChunk, Uint64Key(n))
+	key := Key(record.KindChunk, Uint64Key(n))
 	own := s.writes[string(key)] // this layer's copy is not shared yet, so it can be modified
 	if own == nil {
 		c, err := s.Chunk(n)
@@ -200,13 +201,13 @@ func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
 	return nil
 }
 
-// KeyRecord returns the key record with the given id, with bulk revocations applied, or nil if there is none. A key id
+// record.Key returns the key record with the given id, with bulk revocations applied, or nil if there is none. A key id
 // finds only a proven record.
-func (s *State) KeyRecord(id ledger.Hash) (*ledger.KeyRecord, error) {
+func (s *State) Key(id ledger.Hash) (*record.Key, error) {
 	if !s.filter.MayHave(id[:]) {
 		return nil, nil // fast path that avoids the allocations below
 	}
-	k, err := ledger.ReadKey(s.raw, id)
+	k, err := record.ReadKey(s.raw, id)
 	if err == nil && k != nil {
 		err = k.ApplyBulkRevocations(s.bulkRevocations)
 	}
@@ -214,9 +215,9 @@ func (s *State) KeyRecord(id ledger.Hash) (*ledger.KeyRecord, error) {
 }
 
 // Applied returns the record of a transaction, or nil if the transaction is not in the log.
-func (s *State) Applied(id ledger.Hash) (*ledger.TxRecord, error) {
-	var r ledger.TxRecord
-	ok, err := s.get(ledger.RecordTx, id[:], &r)
+func (s *State) Applied(id ledger.Hash) (*record.Tx, error) {
+	var r record.Tx
+	ok, err := s.get(record.KindTx, id[:], &r)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -224,7 +225,7 @@ func (s *State) Applied(id ledger.Hash) (*ledger.TxRecord, error) {
 }
 
 // CA returns the registered CA whose certificate has the given SHA-256, or nil. The caller must not modify it.
-func (s *State) CA(id ledger.Hash) *ledger.CARecord { return s.registry.cas[id] }
+func (s *State) CA(id ledger.Hash) *record.CA { return s.registry.cas[id] }
 
 // Registered reports whether a key id belongs to a registered line, service, admin or governance key.
 func (s *State) Registered(id ledger.Hash) bool { return s.registry.signer(id) != nil }
@@ -237,7 +238,7 @@ func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 	if registered != nil && !registered.Unproven {
 		return registered.Owner, nil
 	}
-	if k, err := s.KeyRecord(id); err != nil {
+	if k, err := s.Key(id); err != nil {
 		return ledger.OrgID{}, err
 	} else if k != nil {
 		return k.Owner, nil
@@ -260,7 +261,7 @@ func (s *State) Entitled(id ledger.Hash) bool {
 	if k == nil {
 		return false
 	}
-	if k.Role == ledger.KeyRoleGovernance {
+	if k.Role == record.KeyRoleGovernance {
 		return !s.registry.suspended(k.Member)
 	}
 	if o := s.registry.orgs[k.Owner]; o == nil || o.State != ledger.OrgActive {

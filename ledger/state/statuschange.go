@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -20,7 +21,7 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 		(c.Action == ledger.Resume) != (c.Reason == ledger.RemoveFromCRL) {
 		return refuse(reason.New(reason.BadReason, "%d", c.Reason)), nil
 	}
-	k, err := s.KeyRecord(c.Target)
+	k, err := s.Key(c.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +37,7 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 	if k == nil {
 		return refuse(reason.New(reason.UnknownTarget, "")), nil
 	}
-	if c.LogIndex != nil && !compromised && !slices.ContainsFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
+	if c.LogIndex != nil && !compromised && !slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
 	}
 	if c.Scope == ledger.ScopeCustody && k.Activation == nil {
@@ -84,7 +85,7 @@ func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e 
 }
 
 // mayResume refuses a resumption by an organisation that is not active, because its admin keys may have been stolen.
-func (s *State) mayResume(by ledger.Authority, k *ledger.KeyRecord, c *ledger.StatusChange) *outcome {
+func (s *State) mayResume(by ledger.Authority, k *record.Key, c *ledger.StatusChange) *outcome {
 	if c.Action != ledger.Resume {
 		return nil
 	}
@@ -106,13 +107,13 @@ func (s *State) mayResume(by ledger.Authority, k *ledger.KeyRecord, c *ledger.St
 // record.
 type target struct {
 	logIndex uint64
-	*ledger.EntryStatus
+	*record.EntryStatus
 }
 
 // targets returns the entries that a status change applies to. Blocklisting a key affects all its certificates,
 // whichever one the request names. It also ends the activation, which that key proved. An independent activation is
 // always listed, and the function affected decides whether the change reaches it.
-func targets(k *ledger.KeyRecord, c *ledger.StatusChange) []target {
+func targets(k *record.Key, c *ledger.StatusChange) []target {
 	var out []target
 	for i := range k.Certificates {
 		t := &k.Certificates[i]
@@ -132,12 +133,12 @@ func blocklists(c *ledger.StatusChange) bool {
 }
 
 // certificateAt returns the key's certificate at a log index. The certificate must exist.
-func certificateAt(k *ledger.KeyRecord, index uint64) *ledger.CertificateInfo {
-	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t ledger.CertificateInfo) bool { return t.LogIndex == index })]
+func certificateAt(k *record.Key, index uint64) *record.CertificateInfo {
+	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == index })]
 }
 
 // authorise returns the signers' highest authority that may make the change.
-func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
+func (s *State) authorise(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
 	held := s.authorities(signers, k, c)
 	if s.adopts(signers, k, c, now) {
 		held = append(held, ledger.ByLineKey)
@@ -160,7 +161,7 @@ func (s *State) authorise(signers []ledger.Hash, k *ledger.KeyRecord, c *ledger.
 
 // lineMaySuspend checks that a line key is valid, that the publication is recent, and that the key's daily limit on
 // suspensions is not reached.
-func (val *validator) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error) {
+func (val *validator) lineMaySuspend(t *record.CertificateInfo) (*outcome, error) {
 	line := val.fold.st.registry.keys[t.Endorser].Line
 	if !line.InForce(val.header.Time) {
 		return refuse(reason.New(reason.LineKeyNotActive, "")), nil
@@ -179,7 +180,7 @@ func (val *validator) lineMaySuspend(t *ledger.CertificateInfo) (*outcome, error
 }
 
 // transition returns the status runs of a change, or the refusal if nothing would change.
-func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, by ledger.Authority) ([]ledger.Run, *outcome) {
+func transition(k *record.Key, targets []target, c *ledger.StatusChange, by ledger.Authority) ([]ledger.Run, *outcome) {
 	var runs []ledger.Run
 	var refused *outcome
 	for _, t := range targets {
@@ -207,7 +208,7 @@ func transition(k *ledger.KeyRecord, targets []target, c *ledger.StatusChange, b
 }
 
 // step returns the new status of one publication or activation, or the refusal.
-func step(t *ledger.EntryStatus, c *ledger.StatusChange, by ledger.Authority) (ledger.Status, *outcome) {
+func step(t *record.EntryStatus, c *ledger.StatusChange, by ledger.Authority) (ledger.Status, *outcome) {
 	switch c.Action {
 	case ledger.Revoke:
 		if t.Status == ledger.Revoked && (c.Reason != ledger.KeyCompromise || t.Reason == ledger.KeyCompromise) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -302,7 +303,7 @@ func TestCheckHeader(t *testing.T) {
 // failingStore is a store that cannot read one kind of record.
 type failingStore struct {
 	*ledgertest.MemStore
-	kind ledger.RecordKind
+	kind record.Kind
 }
 
 var errDisk = errors.New("the disk is gone")
@@ -323,7 +324,7 @@ func TestStoreErrorsAreNotVerdicts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, kind := range []ledger.RecordKind{ledger.RecordKey, ledger.RecordTx, ledger.RecordUsage, ledger.RecordChunk} {
+	for _, kind := range []record.Kind{record.KindKey, record.KindTx, record.KindUsage, record.KindChunk} {
 		t.Run(fmt.Sprintf("%c", kind), func(t *testing.T) {
 			s := load(t, failingStore{x.store, kind}, x.all)
 			if _, err := state.Execute(s, b, state.Direct{}); !errors.Is(err, errDisk) || errors.Is(err, state.ErrInvalidBlock) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -15,37 +16,37 @@ import (
 const maxBlocklisted = 512
 
 // unprovenKey returns the unproven uses of a key. If there are none, Users is empty.
-func (s *State) unprovenKey(key ledger.Hash) (ledger.UnprovenKey, error) {
+func (s *State) unprovenKey(key ledger.Hash) (record.UnprovenKey, error) {
 	if !s.filter.MayHave(key[:]) {
-		return ledger.UnprovenKey{}, nil // fast path that avoids allocations
+		return record.UnprovenKey{}, nil // fast path that avoids allocations
 	}
-	return ledger.ReadUnprovenKey(s.raw, key)
+	return record.ReadUnprovenKey(s.raw, key)
 }
 
 // userOf returns an organisation's element of u.Users. It adds one if there is none.
-func userOf(u *ledger.UnprovenKey, owner ledger.OrgID) *ledger.KeyUser {
-	i := slices.IndexFunc(u.Users, func(user ledger.KeyUser) bool { return user.Owner == owner })
+func userOf(u *record.UnprovenKey, owner ledger.OrgID) *record.KeyUser {
+	i := slices.IndexFunc(u.Users, func(user record.KeyUser) bool { return user.Owner == owner })
 	if i < 0 {
-		i, u.Users = len(u.Users), append(u.Users, ledger.KeyUser{Owner: owner})
+		i, u.Users = len(u.Users), append(u.Users, record.KeyUser{Owner: owner})
 	}
 	return &u.Users[i]
 }
 
 // keyRecordFor returns the record of a key that concerns an organisation: its own unproven record, or else the key's
 // proven record, whoever owns that. It returns nil if there is neither.
-func (s *State) keyRecordFor(owner ledger.OrgID, key ledger.Hash) (*ledger.KeyRecord, error) {
+func (s *State) keyRecordFor(owner ledger.OrgID, key ledger.Hash) (*record.Key, error) {
 	if !s.filter.MayHave(key[:]) {
 		return nil, nil // both RecordKey and RecordUnprovenKey add the key id to the filter
 	}
-	if own, err := s.KeyRecord(ledger.UnprovenID(owner, key)); own != nil || err != nil {
+	if own, err := s.Key(ledger.UnprovenID(owner, key)); own != nil || err != nil {
 		return own, err
 	}
-	return s.KeyRecord(key)
+	return s.Key(key)
 }
 
 // startsUnproven reports whether a publication with these effects goes into an unproven record. known is the result of
 // keyRecordFor. A record keeps its id, so the first publication decides.
-func startsUnproven(known *ledger.KeyRecord, e *ledger.Effects) bool {
+func startsUnproven(known *record.Key, e *ledger.Effects) bool {
 	if known != nil {
 		return known.Unproven()
 	}
@@ -53,8 +54,8 @@ func startsUnproven(known *ledger.KeyRecord, e *ledger.Effects) bool {
 }
 
 // newKeyRecord returns the empty record for the first publication of a key, and lists it if it is unproven.
-func (f *applier) newKeyRecord(key ledger.Hash, e *ledger.Effects) (*ledger.KeyRecord, error) {
-	k := &ledger.KeyRecord{ID: key, KeyID: key, Owner: *e.Owner, Device: *e.Device}
+func (f *applier) newKeyRecord(key ledger.Hash, e *ledger.Effects) (*record.Key, error) {
+	k := &record.Key{ID: key, KeyID: key, Owner: *e.Owner, Device: *e.Device}
 	if !e.Unproven {
 		return k, nil
 	}
@@ -63,7 +64,7 @@ func (f *applier) newKeyRecord(key ledger.Hash, e *ledger.Effects) (*ledger.KeyR
 		return nil, err
 	}
 	userOf(&u, k.Owner).Device = true
-	f.st.put(ledger.RecordUnprovenKey, key[:], u)
+	f.st.put(record.KindUnprovenKey, key[:], u)
 	k.ID = ledger.UnprovenID(k.Owner, key)
 	return k, nil
 }
@@ -76,7 +77,7 @@ func (h *host) signsAs(key ledger.Hash, submitter string) ledger.Hash {
 		return key
 	}
 	holder, _ := h.st.organisationNamed(submitter)
-	id, found, err := ledger.HeldID(h.st.raw, key, holder)
+	id, found, err := record.HeldID(h.st.raw, key, holder)
 	if h.failed(err) || !found {
 		return key
 	}
@@ -85,7 +86,7 @@ func (h *host) signsAs(key ledger.Hash, submitter string) ledger.Hash {
 
 // keyIDOf returns the id of the key that an operation's target stands for.
 func (s *State) keyIDOf(target ledger.Hash) (ledger.Hash, error) {
-	k, err := s.KeyRecord(target)
+	k, err := s.Key(target)
 	if err != nil || k == nil {
 		return target, err
 	}
@@ -98,8 +99,8 @@ func reportsCompromise(c *ledger.StatusChange, key ledger.Hash, signers []ledger
 }
 
 // unfinished reports whether a key's report of its compromise would still change something in u.
-func unfinished(u ledger.UnprovenKey) bool {
-	return u.Visited < uint64(len(u.Users)) || slices.ContainsFunc(u.Users, func(user ledger.KeyUser) bool { return user.Newest != 0 })
+func unfinished(u record.UnprovenKey) bool {
+	return u.Visited < uint64(len(u.Users)) || slices.ContainsFunc(u.Users, func(user record.KeyUser) bool { return user.Newest != 0 })
 }
 
 // compromiseElsewhere validates a key's report of its compromise that changes no record that it names. It is accepted
@@ -150,7 +151,7 @@ func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint
 		return nil, err
 	}
 	u.Blocklisted = true
-	f.st.put(ledger.RecordUnprovenKey, key[:], u)
+	f.st.put(record.KindUnprovenKey, key[:], u)
 	return append(runs, more...), nil
 }
 
@@ -158,10 +159,10 @@ func compromiseOf(target ledger.Hash) *ledger.StatusChange {
 	return &ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: target, Reason: ledger.KeyCompromise}
 }
 
-// blocklistRecord revokes the certificates of one KeyRecord, if it exists, with its activation and its device's
+// blocklistRecord revokes the certificates of one record.Key, if it exists, with its activation and its device's
 // operator certificates. It returns their status runs, and the number of entries that it visited.
 func (f *applier) blocklistRecord(id ledger.Hash, e ledger.Effects, at uint64) (runs []ledger.Run, size int, err error) {
-	k, err := f.st.KeyRecord(id)
+	k, err := f.st.Key(id)
 	if err != nil || k == nil {
 		return nil, 0, err
 	}
@@ -179,7 +180,7 @@ func (f *applier) blocklistRecord(id ledger.Hash, e ledger.Effects, at uint64) (
 
 // revokeInTurns revokes operator certificates, newest first, taking one from each user in turn. It visits at most limit
 // certificates, and advances each user's Newest.
-func (f *applier) revokeInTurns(users []ledger.KeyUser, limit int, revoked ledger.EntryStatus) (runs []ledger.Run, err error) {
+func (f *applier) revokeInTurns(users []record.KeyUser, limit int, revoked record.EntryStatus) (runs []ledger.Run, err error) {
 	for more := true; more; {
 		more = false
 		for i := range users {
@@ -200,7 +201,7 @@ func (f *applier) revokeInTurns(users []ledger.KeyUser, limit int, revoked ledge
 }
 
 // provenKey returns the registered key with an id, or nil if there is none or its possession was never proved.
-func (r *registry) provenKey(id ledger.Hash) *ledger.RegisteredKey {
+func (r *registry) provenKey(id ledger.Hash) *record.RegisteredKey {
 	if k := r.keys[id]; k != nil && !k.Unproven {
 		return k
 	}

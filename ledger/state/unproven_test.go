@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -53,9 +54,9 @@ func (x *chain) unprovenID(v caVendor, key string) ledger.Hash {
 }
 
 // recordOf returns the record that a vendor has for device/KEY, proven or not, or nil.
-func (x *chain) recordOf(v caVendor, key string) *ledger.KeyRecord {
+func (x *chain) recordOf(v caVendor, key string) *record.Key {
 	x.t.Helper()
-	k, err := x.head.KeyRecord(x.unprovenID(v, key))
+	k, err := x.head.Key(x.unprovenID(v, key))
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -280,7 +281,7 @@ func TestCompromiseReachesEveryRecord(t *testing.T) {
 func TestFloodDoesNotShieldCertificates(t *testing.T) {
 	x := startRivals(t)
 	spki := x.c.SPKI("device/7")
-	for range ledger.MaxCertificatesPerKey {
+	for range record.MaxCertificatesPerKey {
 		x.unproven(rival(), "7")
 	}
 	own := []uint64{x.wantAccepted(x.request("op-one", "", "7", nil), serviceOne), x.unproven(victim(), "7")}

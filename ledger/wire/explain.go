@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -60,7 +61,7 @@ const MaxAge = 10 * time.Minute
 // Expect returns the results that package verify and OCSP give for a certificate at the time now, based on this
 // channel's state at asOf. The info is nil if the certificate is not published, and cert is nil if it does not parse.
 // If held is true, a revocation is pending, which affects only the OCSP result.
-func Expect(info *ledger.CertificateInfo, cert *profile.Certificate, pending bool, asOf, now time.Time) Expectation {
+func Expect(info *record.CertificateInfo, cert *profile.Certificate, pending bool, asOf, now time.Time) Expectation {
 	const onHold = "revoked, certificateHold"
 	if now.Before(asOf) {
 		now = asOf // the local clock is behind

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -144,7 +145,7 @@ func describeVote(v *ledger.Vote, op *ledger.OpEntry) *Vote {
 		Decision: op.Effects.Decision.String(), Time: jsonTime(op.Effects.Time)}
 }
 
-func DescribeProposalStatus(p *ledger.ProposalRecord) ProposalStatus {
+func DescribeProposalStatus(p *record.Proposal) ProposalStatus {
 	s := ProposalStatus{State: p.State.String(), Needed: p.Needed, Height: p.Height, Code: p.Code, Ended: p.LogIndex}
 	if p.State == ledger.ProposalWaiting {
 		due := jsonTime(p.Due())
@@ -157,7 +158,7 @@ func DescribeProposalStatus(p *ledger.ProposalRecord) ProposalStatus {
 }
 
 // DescribeProposal returns the summary of the proposal at the given log index.
-func DescribeProposal(index uint64, p *ledger.ProposalRecord) ProposalTitle {
+func DescribeProposal(index uint64, p *record.Proposal) ProposalTitle {
 	t := ProposalTitle{LogIndex: index, Title: p.Title, Member: p.Member, By: proposingOrganisation(p.Organisation), Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
 		Expires: jsonTime(p.Expires), Status: DescribeProposalStatus(p)}
 	for _, v := range p.Votes {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
@@ -46,10 +47,10 @@ func TestGenesisDeploysContracts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	get := func(kind ledger.RecordKind, key []byte) ([]byte, error) {
+	get := func(kind record.Kind, key []byte) ([]byte, error) {
 		return folded.Writes()[string(state.Key(kind, key))], nil
 	}
-	if c, err := ledger.ReadContract(get, "parking"); err != nil || c == nil || c.Code != ledger.Sum([]byte(starlark.Example)) {
+	if c, err := record.ReadContract(get, "parking"); err != nil || c == nil || c.Code != ledger.Sum([]byte(starlark.Example)) {
 		t.Errorf("got %+v, %v; want the example contract", c, err)
 	}
 }

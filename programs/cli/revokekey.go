@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -44,9 +45,9 @@ func (w KeyRevocationResult) From() string {
 
 // describeRekeyed is like [DescribeNewKey], but takes a key id, and looks at the key's unproven records too.
 func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
-	get := ledger.RecordsOf(ctx, c)
-	records, err := ledger.UnprovenIDs(get, key)
-	if proven, failed := ledger.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {
+	get := record.GetterOf(ctx, c)
+	records, err := record.UnprovenIDs(get, key)
+	if proven, failed := record.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {
 		records = append([]ledger.Hash{key}, records...)
 	}
 	for _, id := range records {

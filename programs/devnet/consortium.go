@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -46,7 +47,7 @@ type Consortium struct {
 	listen       map[string]net.Listener // peer listeners that no member has taken yet
 	addresses    map[string]string       // peer addresses, by member name
 	log          *slog.Logger
-	mainNodes    []ledger.Reader // for a private channel
+	mainNodes    []record.Reader // for a private channel
 
 	renewing   sync.Mutex      // guards responders and the file of responder certificates
 	responders []crypto.Signer // OCSP responder keys, in the order of the local members

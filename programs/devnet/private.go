@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -20,12 +21,12 @@ func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string
 	if err != nil {
 		return nil, err
 	}
-	set, record, err := main.Members(ctx)
+	set, rec, err := main.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
 	g.Consortium = set.Consortium
-	g.Within(record.Channel, set)
+	g.Within(rec.Channel, set)
 	if err := bootstrap.Create(dir, g, now()); err != nil {
 		return nil, err
 	}
@@ -33,7 +34,7 @@ func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string
 	if err != nil {
 		return nil, err
 	}
-	c.Now, c.mainNodes = now, []ledger.Reader{main}
+	c.Now, c.mainNodes = now, []record.Reader{main}
 	first, err := member.NewChannelOf(c.GenesisBlock)
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string
 	channel := &ledger.Channel{Name: first.Name, ID: first.ID, Genesis: ledger.Sum(c.GenesisBlock), Members: c.Set.Names()}
 	for _, member := range channel.Members {
 		admins, err := input.ReadTrialKeys(mainDir, member, "admin-*.key")
-		if err := cmp.Or(err, channel.Consent(record.Channel, admins...)); err != nil {
+		if err := cmp.Or(err, channel.Consent(rec.Channel, admins...)); err != nil {
 			return nil, err
 		}
 	}

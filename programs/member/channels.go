@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
@@ -350,8 +351,8 @@ func (f *further) awaitCreation(c *Channel, log *slog.Logger) error {
 }
 
 // createdBy checks that the main channel has an active record of c, with the same genesis block and members.
-func createdBy(ctx context.Context, first ledger.Reader, c *Channel) error {
-	for rec, err := range first.Records(ctx, ledger.RecordFurther, c.ID[:], nil) {
+func createdBy(ctx context.Context, first record.Reader, c *Channel) error {
+	for rec, err := range first.Records(ctx, record.KindFurther, c.ID[:], nil) {
 		if err != nil {
 			return err
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 )
 
@@ -95,7 +96,7 @@ type Config struct {
 	ChannelID    ledger.Hash       `json:"-"`
 	keys         *nodeKeys
 	genesis      ledger.Consortium
-	mainNodes    []ledger.Reader
+	mainNodes    []record.Reader
 	hosts        []string
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/reason"
@@ -31,7 +32,7 @@ import (
 type delegations struct {
 	listener *listener
 	dir      string // the channel's data directory
-	reader   ledger.Reader
+	reader   record.Reader
 }
 
 // Delegate implements api.Delegations.
@@ -55,9 +56,9 @@ func (d *delegations) Delegate(ctx context.Context, der []byte) (*wire.Delegated
 }
 
 // issuerOf finds the registered CA that issued a certificate.
-func issuerOf(ctx context.Context, reader ledger.Reader, cert *x509.Certificate) (*x509.Certificate, error) {
-	for rec, err := range reader.Records(ctx, ledger.RecordCA, nil, nil) {
-		var registered ledger.CARecord
+func issuerOf(ctx context.Context, reader record.Reader, cert *x509.Certificate) (*x509.Certificate, error) {
+	for rec, err := range reader.Records(ctx, record.KindCA, nil, nil) {
+		var registered record.CA
 		if err == nil {
 			err = ledger.Decode(rec.Value, &registered)
 		}

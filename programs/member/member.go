@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -139,7 +140,7 @@ type MemberConfig struct {
 	Addresses   map[string]string // peer addresses, by member name
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
-	MainNodes   []ledger.Reader   // for a private channel: the nodes of the main channel
+	MainNodes   []record.Reader   // for a private channel: the nodes of the main channel
 	hosts       []string          // for a private channel: see Config.URLs
 	replica     *replica          // nil for a member
 	logWaiting  bool              // log the members that the node is waiting for
@@ -289,8 +290,8 @@ func awaitRow(ctx context.Context, n *node.Node, name string) (*ledger.Member, e
 
 // rowNow returns a member's entry in the current member set, or nil if it has none.
 func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
-	for rec, err := range n.Records(ctx, ledger.RecordChannel, nil, nil) {
-		var ch ledger.ChannelRecord
+	for rec, err := range n.Records(ctx, record.KindChannel, nil, nil) {
+		var ch record.Channel
 		if err == nil {
 			err = ledger.Decode(rec.Value, &ch)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -200,7 +201,7 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	if n == nil {
 		return nil, reason.New(reason.Starting, "")
 	}
-	switch key, err := ReadReader(ledger.RecordsOf(ctx, n), token.Key, now); {
+	switch key, err := ReadReader(record.GetterOf(ctx, n), token.Key, now); {
 	case err != nil:
 		return nil, reason.New(reason.Stopping, "")
 	case key == nil:
@@ -210,23 +211,23 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	}
 }
 
-// ReadReader is like ledger.ReadReader, but an organisation with the role member reads only while it is in the member set.
+// ReadReader is like record.ReadReader, but an organisation with the role member reads only while it is in the member set.
 // The vote that removes a member therefore also removes its readers.
-func ReadReader(get ledger.GetRecord, id ledger.Hash, now ledger.Millis) (*ledger.ReaderKey, error) {
-	key, err := ledger.ReadReader(get, id, now)
+func ReadReader(get record.Getter, id ledger.Hash, now ledger.Millis) (*record.ReaderKey, error) {
+	key, err := record.ReadReader(get, id, now)
 	if key == nil {
 		return nil, err
 	}
-	var owner ledger.OrgRecord
-	if _, err := get.Into(ledger.RecordOrg, key.Owner[:], &owner); err != nil {
+	var owner record.Org
+	if _, err := get.Into(record.KindOrg, key.Owner[:], &owner); err != nil {
 		return nil, err
 	}
 	if owner.Roles&ledger.RoleMember == 0 {
 		return key, nil
 	}
-	var channel ledger.ChannelRecord
+	var channel record.Channel
 	var set ledger.MemberSet
-	if _, err := get.Into(ledger.RecordChannel, nil, &channel); err != nil {
+	if _, err := get.Into(record.KindChannel, nil, &channel); err != nil {
 		return nil, err
 	}
 	if err := ledger.Decode(channel.MemberSet, &set); err != nil || !slices.Contains(set.Names(), owner.Name) {

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
@@ -190,15 +191,15 @@ func TestRemovedReaderLosesItsStream(t *testing.T) {
 
 func TestFormerMemberDoesNotRead(t *testing.T) {
 	p := startPrivate(t)
-	records, admin := ledger.RecordsOf(t.Context(), p.Client), p.Signer(t, "op-one", "admin-1.key").KeyID()
+	records, admin := record.GetterOf(t.Context(), p.Client), p.Signer(t, "op-one", "admin-1.key").KeyID()
 	if testkit.Must(member.ReadReader(records, admin, 0)) == nil {
 		t.Error("a member's admin does not read")
 	}
-	removed := func(kind ledger.RecordKind, key []byte) ([]byte, error) {
-		if kind != ledger.RecordChannel {
+	removed := func(kind record.Kind, key []byte) ([]byte, error) {
+		if kind != record.KindChannel {
 			return records(kind, key)
 		}
-		var channel ledger.ChannelRecord
+		var channel record.Channel
 		testkit.Must(records.Into(kind, key, &channel))
 		set := testkit.Must(ledger.ParseMemberSet(channel.MemberSet))
 		set.Members[0].Name = "op-three"

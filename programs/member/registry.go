@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -65,14 +66,14 @@ func (m *Member) readRegistries(ctx context.Context) (r registry) {
 
 // read adds the items of one channel. It leaves out what has expired or is revoked, because that stays on the ledger.
 func (r *registry) read(ctx context.Context, reader *node.Node, channel string, now time.Time) error {
-	get, orgs := ledger.RecordsOf(ctx, reader), map[ledger.OrgID]*ledger.OrgRecord{}
-	name := func(org *ledger.OrgRecord) string { return channel + "/" + org.Name }
+	get, orgs := record.GetterOf(ctx, reader), map[ledger.OrgID]*record.Org{}
+	name := func(org *record.Org) string { return channel + "/" + org.Name }
 	add := func(quotas []daemon.Quota, err error) error {
 		r.quotas = append(r.quotas, quotas...)
 		return err
 	}
 	// The organisations are read first. The later passes skip every record whose owner is not in orgs.
-	err := eachRecord(ctx, reader, ledger.RecordOrg, func(id []byte, org *ledger.OrgRecord) error {
+	err := eachRecord(ctx, reader, record.KindOrg, func(id []byte, org *record.Org) error {
 		if org.State != ledger.OrgActive {
 			return nil
 		}
@@ -87,12 +88,12 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 			return err
 		}
 	}
-	var record ledger.ChannelRecord
-	if _, err := get.Into(ledger.RecordChannel, nil, &record); err != nil {
+	var rec record.Channel
+	if _, err := get.Into(record.KindChannel, nil, &rec); err != nil {
 		return err
 	}
 	leader := daemon.Quota{Kind: "leader_bytes", Name: channel, Limit: state.ProposerAllowance}
-	for _, wasted := range record.Wasted {
+	for _, wasted := range rec.Wasted {
 		leader.Used = max(leader.Used, wasted.At(ledger.MillisOf(now), leader.Limit))
 	}
 	r.quotas = append(r.quotas, leader)
@@ -103,10 +104,10 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	for _, chunk := range chunks {
 		r.expiries = append(r.expiries, daemon.Expiry{Kind: "imported_devices", Name: channel, At: (chunk.AsOf + ledger.ImportLifetime).Time(), Automatic: true})
 	}
-	cas, keys := map[ledger.OrgID][]*ledger.CARecord{}, map[ledger.OrgID]map[ledger.Hash]*ledger.RegisteredKey{}
-	lastCA := map[*ledger.OrgRecord]int64{} // A CA that has a successor needs no attention.
-	err = eachRecord(ctx, reader, ledger.RecordCA, func(_ []byte, ca *ledger.CARecord) error {
-		cas[ca.Owner], keys[ca.Owner] = append(cas[ca.Owner], ca), map[ledger.Hash]*ledger.RegisteredKey{}
+	cas, keys := map[ledger.OrgID][]*record.CA{}, map[ledger.OrgID]map[ledger.Hash]*record.RegisteredKey{}
+	lastCA := map[*record.Org]int64{} // A CA that has a successor needs no attention.
+	err = eachRecord(ctx, reader, record.KindCA, func(_ []byte, ca *record.CA) error {
+		cas[ca.Owner], keys[ca.Owner] = append(cas[ca.Owner], ca), map[ledger.Hash]*record.RegisteredKey{}
 		if org := orgs[ca.Owner]; org != nil && ca.NotAfter > now.Unix() {
 			lastCA[org] = max(lastCA[org], ca.NotAfter)
 		}
@@ -118,7 +119,7 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 	for org, end := range lastCA {
 		r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_ca", Name: name(org), At: time.Unix(end, 0)})
 	}
-	err = eachRecord(ctx, reader, ledger.RecordRegistry, func(id []byte, key *ledger.RegisteredKey) error {
+	err = eachRecord(ctx, reader, record.KindRegistry, func(id []byte, key *record.RegisteredKey) error {
 		if own := keys[key.Owner]; own != nil {
 			own[ledger.Hash(id)] = key
 		}
@@ -141,14 +142,14 @@ func (r *registry) read(ctx context.Context, reader *node.Node, channel string, 
 }
 
 // eachRecord decodes all records of a kind.
-func eachRecord[T any](ctx context.Context, reader ledger.Reader, kind ledger.RecordKind, f func(key []byte, value *T) error) error {
-	for record, err := range reader.Records(ctx, kind, nil, nil) {
+func eachRecord[T any](ctx context.Context, reader record.Reader, kind record.Kind, f func(key []byte, value *T) error) error {
+	for rec, err := range reader.Records(ctx, kind, nil, nil) {
 		value := new(T)
 		if err == nil {
-			err = ledger.Decode(record.Value, value)
+			err = ledger.Decode(rec.Value, value)
 		}
 		if err == nil {
-			err = f(record.Key, value)
+			err = f(rec.Key, value)
 		}
 		if err != nil {
 			return err

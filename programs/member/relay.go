@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/client/relay"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 const (
@@ -16,7 +17,7 @@ const (
 
 // relayProofs keeps the imported devices of an additional channel current, until ctx ends. Each round starts at another
 // node of the main channel, so a node that withholds a revocation delays it by one round.
-func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...ledger.Reader) {
+func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...record.Reader) {
 	round := 0
 	daemon.Every(ctx, m.cfg.Log.With("channel", c.Name), "relay the main channel's proofs", relayInterval, func(ctx context.Context) (err error) {
 		round++
@@ -30,7 +31,7 @@ func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...ledger.
 }
 
 // relayTo runs one round for a channel, and signs with the member's block key.
-func (m *Member) relayTo(ctx context.Context, c *Channel, main ledger.Reader) error {
+func (m *Member) relayTo(ctx context.Context, c *Channel, main record.Reader) error {
 	n, _ := c.running()
 	if n == nil || c.genesis.MainSet == nil {
 		return nil

@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
@@ -80,12 +81,12 @@ func (c *Config) checkReplica() (err error) {
 
 // checkNotMembers returns an error if the responder key is a member's. Clients would take the replica's answers for that
 // member's word that no revocation is pending.
-func (k *nodeKeys) checkNotMembers(ctx context.Context, reader ledger.Reader) error {
+func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) error {
 	spki, err := ca.SPKI(k.Responder.Public())
 	if err != nil {
 		return err
 	}
-	return eachRecord(ctx, reader, ledger.RecordChannel, func(_ []byte, ch *ledger.ChannelRecord) error {
+	return eachRecord(ctx, reader, record.KindChannel, func(_ []byte, ch *record.Channel) error {
 		set, err := ledger.ParseMemberSet(ch.MemberSet)
 		if err == nil && slices.ContainsFunc(set.Members, func(m ledger.Member) bool { return bytes.Equal(m.Keys[ledger.KeyResponder], spki) }) {
 			err = input.Usage(errors.New("keys: responder.key belongs to a member; generate a key for this replica"))

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
-	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
 )
 
@@ -114,7 +114,7 @@ type responder struct {
 // ocspChannel is a channel that the responder answers from.
 type ocspChannel struct {
 	channel string
-	reader  ledger.Reader
+	reader  record.Reader
 	dir     string // the node's data directory, which holds the CAs' uploads
 }
 

@@ -24,13 +24,14 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 )
 
 // emptyLedger has a genesis block, no publications, and a checkpoint that is always fresh.
 type emptyLedger struct {
-	ledger.Reader
+	record.Reader
 	now func() time.Time
 }
 
@@ -38,10 +39,10 @@ func (l emptyLedger) Head(context.Context) (ledger.Head, error) {
 	return ledger.Head{Time: l.now()}, nil
 }
 
-func (l emptyLedger) Records(_ context.Context, kind ledger.RecordKind, prefix, _ []byte) iter.Seq2[ledger.Record, error] {
-	return func(yield func(ledger.Record, error) bool) {
-		if kind == ledger.RecordHeight {
-			yield(ledger.Record{Key: prefix, Value: ledger.Encode(ledger.BlockRecord{Time: 1_600_000_000_000})}, nil)
+func (l emptyLedger) Records(_ context.Context, kind record.Kind, prefix, _ []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
+		if kind == record.KindHeight {
+			yield(record.Record{Key: prefix, Value: ledger.Encode(record.Block{Time: 1_600_000_000_000})}, nil)
 		}
 	}
 }

@@ -106,19 +106,19 @@ func (p *Channels) Add(genesis, sets []byte, s member.ChannelSettings, lost bool
 // ConfigurePrivate writes the files of a member's node for a private channel to dir, and returns the path of its
 // configuration. The genesis file has the members' addresses. The node relays revocations from mainNodes, which serve the
 // channel main. needsTLS is set if clients reach the node from other machines.
-func ConfigurePrivate(dir string, c *member.Channel, member, genesis, main string, mainNodes []string) (path string, needsTLS bool, err error) {
+func ConfigurePrivate(dir string, c *member.Channel, memberName, genesis, main string, mainNodes []string) (path string, needsTLS bool, err error) {
 	g, err := bootstrap.ReadGenesisFile(genesis, 0)
 	if err != nil {
 		return "", false, input.Usage(err)
 	}
-	own, ok := g.Addresses()[member]
+	own, ok := g.Addresses()[memberName]
 	if !ok {
-		return "", false, input.Usage(fmt.Errorf("%s has no addresses for a member %q; give it peer_address and client_address", genesis, member))
+		return "", false, input.Usage(fmt.Errorf("%s has no addresses for a member %q; give it peer_address and client_address", genesis, memberName))
 	}
 	if _, err := os.Lstat(filepath.Join(dir, configName)); err == nil {
 		return "", false, input.Usage(fmt.Errorf("%s exists; a private channel needs a directory of its own", filepath.Join(dir, configName)))
 	}
-	config := member.NewConfig(member, c.ID, g.Addresses())
+	config := member.NewConfig(memberName, c.ID, g.Addresses())
 	config.Channels, config.MainNodes, config.MainChannel = "", mainNodes, main
 	if needsTLS = own.Client != "" && config.Listen != own.Client; needsTLS {
 		config.URLs = []string{"https://" + own.Client}

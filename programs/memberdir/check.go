@@ -179,7 +179,7 @@ func (f *DirectoryCheck) channels() error {
 }
 
 // channelsOf checks the directory and the node data of each additional channel of one member.
-func (f *DirectoryCheck) channelsOf(member, dir, prefix string, first *member.Channel) error {
+func (f *DirectoryCheck) channelsOf(memberName, dir, prefix string, first *member.Channel) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -197,7 +197,7 @@ func (f *DirectoryCheck) channelsOf(member, dir, prefix string, first *member.Ch
 			f.differs(prefix+name, "is not a channel's directory")
 			continue
 		}
-		c, err := member.ReadChannel(filepath.Join(dir, name), name, first, member)
+		c, err := member.ReadChannel(filepath.Join(dir, name), name, first, memberName)
 		if err != nil {
 			f.differs(prefix+name, "cannot be started: %v", err)
 			continue
@@ -211,7 +211,7 @@ func (f *DirectoryCheck) channelsOf(member, dir, prefix string, first *member.Ch
 			f.Further[name] = of
 		}
 		findings := len(of.Findings)
-		if err := of.data(member, c.Data, prefix+name+"/"+member.ChannelData+"/"); err != nil {
+		if err := of.data(memberName, c.Data, prefix+name+"/"+member.ChannelData+"/"); err != nil {
 			return err
 		}
 		f.Findings = append(f.Findings, of.Findings[findings:]...)

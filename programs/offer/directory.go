@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -17,13 +18,13 @@ import (
 type Directory struct {
 	orgs       []client.Organisation
 	namespaces []client.Namespace
-	keys       map[ledger.Hash]*ledger.RegisteredKey
+	keys       map[ledger.Hash]*record.RegisteredKey
 	devices    map[ledger.Hash]*client.Device
 }
 
 // LookUpKeys returns a directory of all organisations and of the given keys.
 func LookUpKeys(ctx context.Context, c *client.Client, ids []ledger.Hash) (d *Directory, err error) {
-	d = &Directory{keys: map[ledger.Hash]*ledger.RegisteredKey{}, devices: map[ledger.Hash]*client.Device{}}
+	d = &Directory{keys: map[ledger.Hash]*record.RegisteredKey{}, devices: map[ledger.Hash]*client.Device{}}
 	if d.orgs, err = c.Organisations(ctx); err != nil {
 		return nil, err
 	}
@@ -163,9 +164,9 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 		role = "service key"
 	case key.Line != nil:
 		role = "line key"
-	case key.Role == ledger.KeyRoleGovernance:
+	case key.Role == record.KeyRoleGovernance:
 		role = "governance key"
-	case key.Role == ledger.KeyRoleCA:
+	case key.Role == record.KeyRoleCA:
 		role = "CA key"
 	}
 	return role + " of " + d.orgName(key.Owner)

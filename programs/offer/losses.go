@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -106,15 +107,15 @@ func (h *Registry) certificates(endorsers [][]byte, from uint64) (string, error)
 
 // endorsers returns the ids of an organisation's line keys and CA keys, as reported by the node.
 func (h *Registry) endorsers(org ledger.OrgID) (out [][]byte, err error) {
-	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRegistry, nil, nil) {
-		var k ledger.RegisteredKey
+	for rec, err := range h.Client.Records(h.Ctx, record.KindRegistry, nil, nil) {
+		var k record.RegisteredKey
 		if err == nil {
 			err = ledger.Decode(rec.Value, &k)
 		}
 		if err != nil {
 			return nil, err
 		}
-		if k.Owner == org && (k.Role == ledger.KeyRoleLine || k.Role == ledger.KeyRoleCA) {
+		if k.Owner == org && (k.Role == record.KeyRoleLine || k.Role == record.KeyRoleCA) {
 			out = append(out, rec.Key)
 		}
 	}
@@ -128,8 +129,8 @@ const maxCounted = 10_000
 // countEndorsed counts the certificates that an endorser endorsed at or after a log index, as reported by the node. It
 // reads the newest run and at most most runs before it. all is false if there may be more certificates.
 func (h *Registry) countEndorsed(endorser []byte, from, most uint64) (n uint64, all bool, err error) {
-	var u ledger.Usage
-	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordUsage, endorser, nil) {
+	var u record.Usage
+	for rec, err := range h.Client.Records(h.Ctx, record.KindUsage, endorser, nil) {
 		if err == nil && bytes.Equal(rec.Key, endorser) {
 			err = ledger.Decode(rec.Value, &u)
 		}
@@ -138,19 +139,19 @@ func (h *Registry) countEndorsed(endorser []byte, from, most uint64) (n uint64, 
 		}
 	}
 	oldest := u.First
-	count := func(r ledger.EndorsedRun) {
+	count := func(r record.EndorsedRun) {
 		oldest = min(oldest, r.First)
 		if end := r.First + r.Count; end > from {
 			n += end - max(r.First, from)
 		}
 	}
-	count(ledger.EndorsedRun{First: u.First, Count: u.Count})
+	count(record.EndorsedRun{First: u.First, Count: u.Count})
 	var after []byte
 	if u.Runs > most {
-		after = ledger.RunKey(endorser, u.Runs-most-1)
+		after = record.RunKey(endorser, u.Runs-most-1)
 	}
-	for rec, err := range h.Client.Records(h.Ctx, ledger.RecordRun, endorser, after) {
-		var r ledger.EndorsedRun
+	for rec, err := range h.Client.Records(h.Ctx, record.KindRun, endorser, after) {
+		var r record.EndorsedRun
 		if err == nil {
 			err = ledger.Decode(rec.Value, &r)
 		}

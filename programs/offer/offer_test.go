@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -72,7 +73,7 @@ func TestEveryTransactionIsSignedAndVerified(t *testing.T) {
 	if err != nil || len(f.parts) != 2 || len(f.Operations) != len(bodies) || !slices.Equal(f.Missing(), ids(2)) {
 		t.Fatalf("the file did not survive being written: %v", err)
 	}
-	d := &Directory{keys: map[ledger.Hash]*ledger.RegisteredKey{id(1): {SPKI: spki}}}
+	d := &Directory{keys: map[ledger.Hash]*record.RegisteredKey{id(1): {SPKI: spki}}}
 	wantCode(t, "genuine", d.verify(f), reason.Accepted)
 	wantCode(t, "unknown signer", new(Directory).verify(f), reason.NotAuthenticated)
 	f.parts[1].Signatures()[0].Bytes[0] ^= 1
@@ -116,16 +117,16 @@ func TestTimes(t *testing.T) {
 func TestSigners(t *testing.T) {
 	const service, governance, device = 7, 8, 9
 	vendor, operator := ledger.OrgID{1}, ledger.OrgID{2}
-	d := &Directory{keys: map[ledger.Hash]*ledger.RegisteredKey{
+	d := &Directory{keys: map[ledger.Hash]*record.RegisteredKey{
 		id(service):    {Owner: operator, Line: &ledger.LineKey{}},
-		id(governance): {Role: ledger.KeyRoleGovernance},
+		id(governance): {Role: record.KeyRoleGovernance},
 	}}
 	register := func(org ledger.OrgID, name string, required uint64, seeds ...byte) {
 		o := client.Organisation{ID: org}
 		o.Name, o.AdminM = name, required
 		for _, seed := range seeds {
 			_, spki := testKey(seed)
-			o.AdminKeys, d.keys[id(seed)] = append(o.AdminKeys, spki), &ledger.RegisteredKey{Owner: org}
+			o.AdminKeys, d.keys[id(seed)] = append(o.AdminKeys, spki), &record.RegisteredKey{Owner: org}
 		}
 		d.orgs = append(d.orgs, o)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // Hint is the advice that follows a message about missing admin signatures.
@@ -25,7 +26,7 @@ func (d *Directory) ChooseSigners(signing, cosigners []ledger.Hash, parties []le
 		}
 	}
 	byMembers := slices.ContainsFunc(ids, func(id ledger.Hash) bool {
-		return d.keys[id] != nil && d.keys[id].Role == ledger.KeyRoleGovernance
+		return d.keys[id] != nil && d.keys[id].Role == record.KeyRoleGovernance
 	})
 	for _, o := range d.parties(parties, ids) {
 		given := countAdmins(o, ids)

@@ -30,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	quorateocsp "github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -196,7 +197,7 @@ func TestDishonestNode(t *testing.T) {
 
 	empty := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"records": []}`) }
 	t.Run("denied namespaces", func(t *testing.T) {
-		s := withFirstNode(t, fmt.Sprintf("/v1/main/records/%c", ledger.RecordNamespace), empty)
+		s := withFirstNode(t, fmt.Sprintf("/v1/main/records/%c", record.KindNamespace), empty)
 		testkit.Check(t, s.Env.Issuer.CheckNames(ctx, "", enroll.Names{DNS: []string{"www.op-one.example"}}))
 	})
 

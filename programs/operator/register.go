@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -205,13 +206,13 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 // missingAccess returns the operations that give a registered key the standard rights and roles that it never had in the
 // deployed contracts. It does not restore what the admins have narrowed or taken away.
 func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies [][]byte, _ error) {
-	get := ledger.RecordsOf(ctx, r.client)
-	addIfAbsent := func(name string, kind ledger.RecordKind, recordKey, body []byte) error {
-		record, err := get(kind, recordKey)
-		if err != nil || record != nil {
+	get := record.GetterOf(ctx, r.client)
+	addIfAbsent := func(name string, kind record.Kind, recordKey, body []byte) error {
+		rec, err := get(kind, recordKey)
+		if err != nil || rec != nil {
 			return err
 		}
-		deployed, err := ledger.ReadContract(get, name)
+		deployed, err := record.ReadContract(get, name)
 		if deployed != nil {
 			bodies = append(bodies, body)
 		}
@@ -220,13 +221,13 @@ func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies 
 	calls, roles := access.Standard(r.org.Roles)
 	for _, c := range calls {
 		body := ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: c})
-		if err := addIfAbsent(c.Contract, ledger.RecordCallRight, ledger.CallRightKey(key, c.Contract), body); err != nil {
+		if err := addIfAbsent(c.Contract, record.KindCallRight, record.CallRightKey(key, c.Contract), body); err != nil {
 			return nil, err
 		}
 	}
 	for _, x := range roles {
 		body := ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{Contract: x.Contract, Organisation: r.org.ID, Key: key, Role: x.Role})
-		if err := addIfAbsent(x.Contract, ledger.RecordRoles, ledger.RolesKey(x.Contract, key, r.org.ID), body); err != nil {
+		if err := addIfAbsent(x.Contract, record.KindRoles, record.RolesKey(x.Contract, key, r.org.ID), body); err != nil {
 			return nil, err
 		}
 	}

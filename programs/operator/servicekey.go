@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
@@ -81,7 +82,7 @@ func (s *Service) askKeyStatus(ctx context.Context, contracts []string) (*keySta
 	read := func(from recordSource) (*keyStatus, error) {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		return readKeyStatus(ledger.RecordsOf(ctx, from), s.Env.ServiceKey.KeyID(), contracts, s.Now())
+		return readKeyStatus(record.GetterOf(ctx, from), s.Env.ServiceKey.KeyID(), contracts, s.Now())
 	}
 	first, err := read(s.Env.Ledger)
 	if err != nil || !first.faulty() {
@@ -104,15 +105,15 @@ func (s *Service) askKeyStatus(ctx context.Context, contracts []string) (*keySta
 }
 
 type recordSource interface {
-	Records(ctx context.Context, kind ledger.RecordKind, prefix, after []byte) iter.Seq2[ledger.Record, error]
+	Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error]
 }
 
-func readKeyStatus(get ledger.GetRecord, id ledger.Hash, contracts []string, now time.Time) (*keyStatus, error) {
-	key, org := new(ledger.RegisteredKey), new(ledger.OrgRecord)
-	if _, err := get.Into(ledger.RecordRegistry, id[:], key); err != nil || key.Line == nil {
+func readKeyStatus(get record.Getter, id ledger.Hash, contracts []string, now time.Time) (*keyStatus, error) {
+	key, org := new(record.RegisteredKey), new(record.Org)
+	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil || key.Line == nil {
 		return &keyStatus{unusable: errors.New("the service key is not registered")}, err
 	}
-	if _, err := get.Into(ledger.RecordOrg, key.Owner[:], org); err != nil {
+	if _, err := get.Into(record.KindOrg, key.Owner[:], org); err != nil {
 		return nil, err
 	}
 	status := &keyStatus{unusable: checkKey(key, org, now)}
@@ -130,7 +131,7 @@ func readKeyStatus(get ledger.GetRecord, id ledger.Hash, contracts []string, now
 }
 
 // checkKey returns why the ledger refuses the certificates that a registered key issues, or nil.
-func checkKey(key *ledger.RegisteredKey, org *ledger.OrgRecord, now time.Time) error {
+func checkKey(key *record.RegisteredKey, org *record.Org, now time.Time) error {
 	switch {
 	case key.Countersigned(org):
 		return errors.New("the service key is revoked")
@@ -145,24 +146,24 @@ func checkKey(key *ledger.RegisteredKey, org *ledger.OrgRecord, now time.Time) e
 }
 
 // missingRights describes the call rights and the roles that a key lacks in those of the contracts that are deployed.
-func missingRights(get ledger.GetRecord, id ledger.Hash, key *ledger.RegisteredKey, contracts []string) (missing []string, _ error) {
+func missingRights(get record.Getter, id ledger.Hash, key *record.RegisteredKey, contracts []string) (missing []string, _ error) {
 	for _, name := range contracts {
-		var right ledger.CallRightRecord
-		var roles []ledger.Appointment
-		_, rightErr := get.Into(ledger.RecordCallRight, ledger.CallRightKey(id, name), &right)
-		_, rolesErr := get.Into(ledger.RecordRoles, ledger.RolesKey(name, id, key.Owner), &roles)
+		var right record.CallRight
+		var roles []record.Appointment
+		_, rightErr := get.Into(record.KindCallRight, record.CallRightKey(id, name), &right)
+		_, rolesErr := get.Into(record.KindRoles, record.RolesKey(name, id, key.Owner), &roles)
 		var lacks string
 		switch {
 		case rightErr != nil || rolesErr != nil:
 			return nil, errors.Join(rightErr, rolesErr)
 		case key.Line.Rights&ledger.RightCall == 0 || !right.Granted:
 			lacks = "the right to call " + name
-		case !slices.ContainsFunc(roles, func(a ledger.Appointment) bool { return a.Role == access.Role }):
+		case !slices.ContainsFunc(roles, func(a record.Appointment) bool { return a.Role == access.Role }):
 			lacks = "the role " + access.Role + " in " + name
 		default:
 			continue
 		}
-		if deployed, err := ledger.ReadContract(get, name); err != nil {
+		if deployed, err := record.ReadContract(get, name); err != nil {
 			return nil, err
 		} else if deployed != nil {
 			missing = append(missing, lacks)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
@@ -144,8 +145,8 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 // checkNotOwnService refuses to withdraw all roles of the organisation's own service key. That would also take away a
 // role that the key got with its registration, which the admins may not know of, and stop their service.
 func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
-	var k ledger.RegisteredKey
-	found, err := ledger.RecordsOf(s.Ctx, s.Client).Into(ledger.RecordRegistry, a.Key[:], &k)
+	var k record.RegisteredKey
+	found, err := record.GetterOf(s.Ctx, s.Client).Into(record.KindRegistry, a.Key[:], &k)
 	if found && k.Owner == a.Organisation && k.Line != nil {
 		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with --role (see quorate contract roles)", a.Key))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/relay"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/memberdir"
@@ -85,9 +86,9 @@ service-key revoke. To rotate a key, add the new one first.`,
 		Example: "  quorate channel readers --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
-		get, rows := ledger.RecordsOf(cmd.Context(), c), []object{}
-		for record, err := range c.Records(cmd.Context(), ledger.RecordRegistry, nil, nil) {
-			id, bad := ledger.ParseHash(fmt.Sprintf("%x", record.Key))
+		get, rows := record.GetterOf(cmd.Context(), c), []object{}
+		for rec, err := range c.Records(cmd.Context(), record.KindRegistry, nil, nil) {
+			id, bad := ledger.ParseHash(fmt.Sprintf("%x", rec.Key))
 			if err := cmp.Or(err, bad); err != nil {
 				return nil, err
 			}
@@ -96,7 +97,7 @@ service-key revoke. To rotate a key, add the new one first.`,
 				return nil, err
 			}
 			if key != nil {
-				kind := map[uint64]string{ledger.KeyRoleLine: "service", ledger.KeyRoleAdmin: "admin", ledger.KeyRoleGovernance: "governance"}[key.Role]
+				kind := map[uint64]string{record.KeyRoleLine: "service", record.KeyRoleAdmin: "admin", record.KeyRoleGovernance: "governance"}[key.Role]
 				rows = append(rows, object{"key": fmt.Sprintf("%x", id), "organisation": key.Organisation, "kind": kind})
 			}
 		}
@@ -196,20 +197,20 @@ channel has no recent status for it.`,
 		Example: "  quorate channel devices --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
-		get, rows := ledger.RecordsOf(cmd.Context(), c), []object{}
-		for record, err := range c.Records(cmd.Context(), ledger.RecordImported, nil, nil) {
-			var d ledger.ImportedDevice
-			if err := cmp.Or(err, ledger.Decode(record.Value, &d)); err != nil {
+		get, rows := record.GetterOf(cmd.Context(), c), []object{}
+		for rec, err := range c.Records(cmd.Context(), record.KindImported, nil, nil) {
+			var d record.ImportedDevice
+			if err := cmp.Or(err, ledger.Decode(rec.Value, &d)); err != nil {
 				return nil, err
 			}
 			for _, cert := range d.Certificates {
-				var org ledger.OrgRecord
-				_, noOrg := get.Into(ledger.RecordOrg, cert.By[:], &org)
+				var org record.Org
+				_, noOrg := get.Into(record.KindOrg, cert.By[:], &org)
 				status, err := cert.Status(get, ledger.MillisOf(time.Now()))
 				if err := cmp.Or(err, noOrg); err != nil {
 					return nil, err
 				}
-				key, text := fmt.Sprintf("%x", record.Key), status.String()
+				key, text := fmt.Sprintf("%x", rec.Key), status.String()
 				if status == ledger.NoStatus {
 					text = "lapsed"
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
@@ -138,11 +139,11 @@ a "release" operation. The list is reported by the node, and is unverified.`,
 func (s *session) quarantined([]string) ([]shownQuarantine, error) {
 	ctx, rows := s.cmd.Context(), []shownQuarantine{}
 	names := newNamer(ctx, s.client)
-	for rec, err := range s.client.Records(ctx, ledger.RecordQuarantine, nil, nil) {
+	for rec, err := range s.client.Records(ctx, record.KindQuarantine, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
-		var q ledger.Quarantine
+		var q record.Quarantine
 		if err := ledger.Decode(rec.Value, &q); err != nil {
 			return nil, reason.New(reason.AnswerNotTrusted, "the node returned a malformed quarantine for %x", rec.Key)
 		}

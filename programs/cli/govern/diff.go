@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
@@ -73,8 +74,8 @@ func (s *session) printReplacedSettings(w io.Writer, next *wire.OrganisationChan
 	if err != nil {
 		return err
 	}
-	var now ledger.OrgRecord
-	if found, err := ledger.RecordsOf(s.cmd.Context(), s.client).Into(ledger.RecordOrg, id[:], &now); !found || err != nil {
+	var now record.Org
+	if found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now); !found || err != nil {
 		return err
 	}
 	old := *next

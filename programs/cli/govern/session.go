@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -31,7 +32,7 @@ type session struct {
 
 	// loadMembers sets these two fields.
 	set     *ledger.MemberSet
-	channel *ledger.ChannelRecord
+	channel *record.Channel
 
 	contracts []contractReview // what show found in the proposal's contracts
 

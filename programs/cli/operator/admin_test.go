@@ -29,7 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/credentials"
-	"github.com/quorate-pki/quorate/programs/cli/operator"
+	commands "github.com/quorate-pki/quorate/programs/cli/operator"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -48,7 +48,7 @@ type adminTest struct {
 
 func (a *adminTest) run(code int, want, line string) string {
 	a.t.Helper()
-	got, output := cli.Execute(a.t.Context(), cli.NewRoot(operator.Group(), credentials.Group()), strings.Fields(line)...)
+	got, output := cli.Execute(a.t.Context(), cli.NewRoot(commands.Group(), credentials.Group()), strings.Fields(line)...)
 	if got != code || !strings.Contains(strings.Join(strings.Fields(output), " "), want) {
 		a.t.Fatalf("%s: exit code %d, want %d and %q in:\n%s", line, got, code, want, output)
 	}

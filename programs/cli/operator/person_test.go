@@ -29,7 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/operator"
+	commands "github.com/quorate-pki/quorate/programs/cli/operator"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
@@ -93,7 +93,7 @@ func (p *personTest) file(name string) string { return filepath.Join(p.files, na
 func (p *personTest) run(code int, want string, args ...string) string {
 	p.t.Helper()
 	args = append(append([]string{"person"}, args...), "--service", p.OpOne.AdminFile())
-	got, output := cli.Execute(p.t.Context(), cli.NewRoot(operator.Group()), args...)
+	got, output := cli.Execute(p.t.Context(), cli.NewRoot(commands.Group()), args...)
 	if got != code || !strings.Contains(output, want) {
 		p.t.Fatalf("%q: exit code %d, want %d and %q in:\n%s", args, got, code, want, output)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 )
 
 // TestNamespacesOfCA checks that a CA can be registered only for the active namespaces of its own organisation.
@@ -13,7 +14,7 @@ func TestNamespacesOfCA(t *testing.T) {
 	t.Parallel()
 	acme, other := ledger.OrgID{1}, ledger.OrgID{2}
 	namespace := func(id byte, owner ledger.OrgID, kind uint64, value string, ended uint64) client.Namespace {
-		return client.Namespace{ID: ledger.OrgID{id}, NamespaceRecord: ledger.NamespaceRecord{
+		return client.Namespace{ID: ledger.OrgID{id}, GrantedNamespace: record.GrantedNamespace{
 			Namespace: ledger.Namespace{Owner: owner, Type: kind, Value: value}, Ended: ended}}
 	}
 	all := []client.Namespace{

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -57,8 +58,8 @@ func (k *listedKey) today() string { return fmt.Sprintf("%d/%d", k.UsedDay, k.Qu
 func (k *listedKey) total() string { return fmt.Sprintf("%d/%d", k.UsedTotal, k.QuotaTotal) }
 
 func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
-	var used ledger.Usage
-	if _, err := ledger.RecordsOf(l.Ctx, l.Client).Into(ledger.RecordUsage, k.ID[:], &used); err != nil {
+	var used record.Usage
+	if _, err := record.GetterOf(l.Ctx, l.Client).Into(record.KindUsage, k.ID[:], &used); err != nil {
 		return nil, fmt.Errorf("reading the quota of key %x: %w", k.ID, err)
 	}
 	x := &listedKey{LineKey: wire.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
 )
@@ -60,7 +61,7 @@ type revocation struct {
 }
 
 // revocationOf returns nil if there are no bulk revocations.
-func revocationOf(records []ledger.BulkRevocationRecord) *revocation {
+func revocationOf(records []record.BulkRevocation) *revocation {
 	if len(records) == 0 {
 		return nil
 	}
@@ -81,12 +82,12 @@ func (r *revocation) notes() []string {
 }
 
 // keyRevocation returns the revocation that disabled a key, or nil. It is that of the key or of its organisation.
-func (l *selection) keyRevocation(k *ledger.RegisteredKey) *revocation {
+func (l *selection) keyRevocation(k *record.RegisteredKey) *revocation {
 	owner := l.Orgs[k.Owner]
-	if len(k.BulkRevocations) > 0 || owner == nil || !k.Countersigned(&owner.OrgRecord) {
+	if len(k.BulkRevocations) > 0 || owner == nil || !k.Countersigned(&owner.Org) {
 		return revocationOf(k.BulkRevocations)
 	}
-	return revocationOf(slices.DeleteFunc(slices.Clone(owner.BulkRevocations), func(c ledger.BulkRevocationRecord) bool { return c.LogIndex <= k.LogIndex }))
+	return revocationOf(slices.DeleteFunc(slices.Clone(owner.BulkRevocations), func(c record.BulkRevocation) bool { return c.LogIndex <= k.LogIndex }))
 }
 
 const countersignNote = "admins must countersign"

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
@@ -71,7 +72,7 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
 			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal,
 			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}}
-		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.OrgRecord, l.now)
+		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.Org, l.now)
 		if err != nil {
 			return nil, err
 		}
@@ -155,7 +156,7 @@ left out would be removed. The command therefore stops if the new number of admi
 			return nil, err
 		}
 		c := ledger.OrganisationChange{Organisation: o.ID, AdminM: needed}
-		if c.Admins, err = nextAdmins(o.ID, &o.OrgRecord, add, remove); err != nil {
+		if c.Admins, err = nextAdmins(o.ID, &o.Org, add, remove); err != nil {
 			return nil, err
 		}
 		if n := len(c.Admins); uint64(n) != of {
@@ -174,7 +175,7 @@ left out would be removed. The command therefore stops if the new number of admi
 }
 
 // nextAdmins returns an organisation's admin keys after a change.
-func nextAdmins(id ledger.OrgID, rec *ledger.OrgRecord, add, remove []string) (out []ledger.Admin, err error) {
+func nextAdmins(id ledger.OrgID, rec *record.Org, add, remove []string) (out []ledger.Admin, err error) {
 	gone := map[ledger.Hash]string{}
 	for _, r := range remove {
 		key, err := input.KeyNamed(r)

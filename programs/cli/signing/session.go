@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
@@ -223,7 +224,7 @@ func (s *Session) Owner() (ledger.OrgID, error) {
 	}
 	key, err := s.Client.RegisteredKey(s.Ctx, id)
 	switch {
-	case errors.Is(err, ledger.ErrNotFound), err == nil && key.Role != ledger.KeyRoleAdmin:
+	case errors.Is(err, ledger.ErrNotFound), err == nil && key.Role != record.KeyRoleAdmin:
 		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "key %x is not an admin key of any organisation", id)
 	case err != nil:
 		return ledger.OrgID{}, err

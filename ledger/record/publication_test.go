@@ -1,17 +1,19 @@
-package ledger
+package record
 
 import (
 	"errors"
 	"testing"
+
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 // TestReadKeyRejectsOtherKeysCertificate checks that ReadKey fails if a damaged index lists another key's publication
 // in a key's record.
 func TestReadKeyRejectsOtherKeysCertificate(t *testing.T) {
-	key, other := Sum([]byte("one key")), Sum([]byte("another"))
-	pub := PublicationRecord{LogIndex: 7, Key: key, Batch: []byte{}}
-	get := func(kind RecordKind, _ []byte) ([]byte, error) {
-		if kind == RecordPublication {
+	key, other := ledger.Sum([]byte("one key")), ledger.Sum([]byte("another"))
+	pub := Publication{LogIndex: 7, Key: key, Batch: []byte{}}
+	get := func(kind Kind, _ []byte) ([]byte, error) {
+		if kind == KindPublication {
 			return pub.Encode(), nil
 		}
 		return (&keyWire{Certificates: []statusWire{{LogIndex: 7}}}).append(nil), nil

@@ -1,4 +1,4 @@
-package ledger
+package record
 
 import (
 	"bytes"
@@ -6,13 +6,15 @@ import (
 	"crypto/sha1"
 	"crypto/sha256"
 	"crypto/sha512"
+
+	"github.com/quorate-pki/quorate/ledger"
 )
 
-// A CertIDRecord maps an OCSP CertID to a publication, so that a responder finds a certificate with one read.
+// A CertID maps an OCSP CertID to a publication, so that a responder finds a certificate with one read.
 //
 // A certificate has one CertID for each hash algorithm. Most serial numbers are random, so one record under [SerialKey]
 // serves all three. A certificate whose serial number is short or already in use has three records under [CertIDKey].
-type CertIDRecord struct {
+type CertID struct {
 	LogIndex uint64 `cbor:"1,keyasint"` // log index of the publication
 	// Digests is set only under SerialKey. For each algorithm in order, it has the first 20 bytes of the hash in
 	// CertIDKey.
@@ -28,14 +30,14 @@ const (
 	minRandomSerial = 8
 )
 
-// SerialKey returns the key of the CertIDRecord for the first certificate with a long serial number. The key is the
+// SerialKey returns the key of the CertID for the first certificate with a long serial number. The key is the
 // SHA-256 of the serial number's content octets.
 func SerialKey(serial []byte) []byte {
 	h := sha256.Sum256(serial)
 	return h[:]
 }
 
-// CertIDKey returns the key of the CertIDRecord for a certificate whose serial number is short or already in use. The
+// CertIDKey returns the key of the CertID for a certificate whose serial number is short or already in use. The
 // key is alg || SHA-256(nameHash || keyHash || serial), where alg is a number from [CertIDAlgorithms] and serial is the
 // content octets.
 func CertIDKey(alg uint8, nameHash, keyHash, serial []byte) []byte {
@@ -43,7 +45,7 @@ func CertIDKey(alg uint8, nameHash, keyHash, serial []byte) []byte {
 	return append([]byte{alg}, h[:]...)
 }
 
-func hashCertID(nameHash, keyHash, serial []byte) Hash {
+func hashCertID(nameHash, keyHash, serial []byte) ledger.Hash {
 	var space [128]byte // avoids an allocation
 	return sha256.Sum256(append(append(append(space[:0], nameHash...), keyHash...), serial...))
 }
@@ -55,24 +57,24 @@ func CertIDAlgorithms() map[uint8]crypto.Hash {
 }
 
 // hashCertIDs returns the hashes of a certificate's CertIDs, in the order of CertIDAlgorithms.
-func hashCertIDs(name, keyBits, serial []byte) [3]Hash {
+func hashCertIDs(name, keyBits, serial []byte) [3]ledger.Hash {
 	name1, key1 := sha1.Sum(name), sha1.Sum(keyBits)
 	name256, key256 := sha256.Sum256(name), sha256.Sum256(keyBits)
 	name384, key384 := sha512.Sum384(name), sha512.Sum384(keyBits)
-	return [3]Hash{
+	return [3]ledger.Hash{
 		hashCertID(name1[:], key1[:], serial),
 		hashCertID(name256[:], key256[:], serial),
 		hashCertID(name384[:], key384[:], serial),
 	}
 }
 
-// NewCertIDRecords returns the records of the kind RecordCertID that index the certificate at a log index. name is its
+// NewCertIDs returns the records of the kind KindCertID that index the certificate at a log index. name is its
 // issuer's Name in DER, keyBits is the content of the issuer key's BIT STRING, and serial is the content octets.
-func NewCertIDRecords(get GetRecord, name, keyBits, serial []byte, index uint64) ([]Record, error) {
-	hashes, r := hashCertIDs(name, keyBits, serial), CertIDRecord{LogIndex: index}
+func NewCertIDs(get Getter, name, keyBits, serial []byte, index uint64) ([]Record, error) {
+	hashes, r := hashCertIDs(name, keyBits, serial), CertID{LogIndex: index}
 	if len(serial) >= minRandomSerial {
 		key := SerialKey(serial)
-		taken, err := get(RecordCertID, key)
+		taken, err := get(KindCertID, key)
 		if err != nil {
 			return nil, err
 		}
@@ -94,24 +96,24 @@ func NewCertIDRecords(get GetRecord, name, keyBits, serial []byte, index uint64)
 // FindCertID returns the log index of the publication that matches an OCSP CertID, and false if there is none. alg is a
 // number from [CertIDAlgorithms]. It reads one record, or two if an earlier certificate has the same long serial
 // number.
-func FindCertID(get GetRecord, alg uint8, nameHash, keyHash, serial []byte) (index uint64, found bool, err error) {
-	var r CertIDRecord
+func FindCertID(get Getter, alg uint8, nameHash, keyHash, serial []byte) (index uint64, found bool, err error) {
+	var r CertID
 	if len(serial) >= minRandomSerial {
-		if found, err := get.Into(RecordCertID, SerialKey(serial), &r); err != nil || !found {
+		if found, err := get.Into(KindCertID, SerialKey(serial), &r); err != nil || !found {
 			return 0, false, err // a CertIDKey record exists only if the SerialKey record does
 		}
 		if r.matches(alg, hashCertID(nameHash, keyHash, serial)) {
 			return r.LogIndex, true, nil
 		}
 	}
-	if found, err := get.Into(RecordCertID, CertIDKey(alg, nameHash, keyHash, serial), &r); err != nil || !found {
+	if found, err := get.Into(KindCertID, CertIDKey(alg, nameHash, keyHash, serial), &r); err != nil || !found {
 		return 0, false, err
 	}
 	return r.LogIndex, true, nil
 }
 
 // matches reports whether the record's digest for an algorithm is that of the CertID with the hash h.
-func (c *CertIDRecord) matches(alg uint8, h Hash) bool {
+func (c *CertID) matches(alg uint8, h ledger.Hash) bool {
 	end := int(alg) * certIDDigestSize
 	return alg > 0 && end <= len(c.Digests) && bytes.Equal(c.Digests[end-certIDDigestSize:end], h[:certIDDigestSize])
 }
