@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // readCounter is a node that counts the reads from its index, by kind.
@@ -61,7 +62,8 @@ func startMember(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit f
 func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit func(tx []byte)) {
 	copies := make(chan *node.Copy, 1)
 	follow := func(_ context.Context, to *node.Copy) { copies <- to }
-	n := openNode(t, node.Config{FS: vfs.NewMem(), Dir: "node", Genesis: c.Genesis, Now: (&ledgertest.Clock{}).Now,
+	n := openNode(t, node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
+		Genesis: c.Genesis, Now: (&ledgertest.Clock{}).Now,
 		Log:     slog.New(slog.DiscardHandler),
 		Replica: &node.ReplicaConfig{Trust: c.Policy(), Follow: follow}})
 	log, to, at := ledgertest.NewChronicle(c), <-copies, ledgertest.Start

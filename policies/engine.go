@@ -4,7 +4,15 @@ import (
 	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+	"github.com/quorate-pki/quorate/ledger/state"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
+
+// NewEngines returns the Starlark engines for admission rules and contracts, with empty caches.
+func NewEngines() state.Engines {
+	return state.Engines{Rules: NewEngine(), Contracts: contract.NewCache(starlark.New())}
+}
 
 // Engine implements ledger.RuleEngine. It caches the rules that Compile is asked for. It is safe for concurrent use.
 type Engine struct {

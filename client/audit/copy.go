@@ -12,14 +12,12 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
-	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -116,7 +114,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	if err := durablefs.MkdirAll(fsys, path.Dir(dir), dir); err != nil {
 		return bad(err)
 	}
-	c := &ledgerCopy{fs: fsys, dir: dir, facts: state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}, fresh: map[ledger.Hash][]byte{}}
+	c := &ledgerCopy{fs: fsys, dir: dir, facts: state.Direct(policies.NewEngines()), fresh: map[ledger.Hash][]byte{}}
 	var err error
 	if c.index, err = openIndex(fsys, path.Join(dir, indexDir)); err != nil {
 		return bad(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // nodeDir is the directory to which a simulated member's disk is written.
@@ -37,7 +38,8 @@ func (m *simMember) fsck() error {
 	if err := errors.Join(m.writeLog(fs, note), m.writeMemory(fs), m.writeIndex(fs, note)); err != nil {
 		return fmt.Errorf("writing the directory: %w", err)
 	}
-	findings, _, err := fsck.Check(fsck.Config{FS: fs, Dir: nodeDir, Member: name(m.id)})
+	findings, _, err := fsck.Check(fsck.Config{FS: fs, Dir: nodeDir, Engines: policies.NewEngines(),
+		Member: name(m.id)})
 	findings = slices.DeleteFunc(findings, func(f fsck.Finding) bool { return f.Path == layout.Rejoin }) // the member was wiped, and has not signed since
 	if err == nil && len(findings) > 0 {
 		err = fmt.Errorf("fsck: %v", findings)

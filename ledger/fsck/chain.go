@@ -5,12 +5,9 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/policies"
-	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -43,7 +40,7 @@ type blockAt struct {
 
 func newChain(c *checker) *chain {
 	store := records{}
-	return &chain{c: c, facts: state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}, store: store, st: state.Empty(store), bySize: map[uint64]blockAt{}}
+	return &chain{c: c, facts: state.Direct(c.cfg.Engines), store: store, st: state.Empty(store), bySize: map[uint64]blockAt{}}
 }
 
 func (ch *chain) at() uint64 { return ch.st.Size() + uint64(len(ch.block)) }

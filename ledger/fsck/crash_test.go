@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // TestCrashLeavesNoDifference checks that fsck reports only notes after a crash at any step.
@@ -180,7 +181,8 @@ func TestSignerMemory(t *testing.T) {
 			t.Errorf("another %s: %v", name, findings)
 		}
 	}
-	findings, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Member: "ca-z"})
+	findings, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Engines: policies.NewEngines(),
+		Member: "ca-z"})
 	if err != nil || !reports(findings, "signer") {
 		t.Errorf("%v %v", findings, err)
 	}

@@ -35,6 +35,8 @@ type Config struct {
 	FS     vfs.FS
 	Dir    string // the node's directory
 	Member string // the member's name
+	// Engines run admission rules and contracts. They are required.
+	Engines state.Engines
 	// Deep also verifies the signatures of every transaction, and validates every block again. It takes about 0.2 ms
 	// per certificate.
 	Deep bool
@@ -113,6 +115,9 @@ type anchor struct {
 // Check checks one node's directory, and returns the findings in the order of discovery. It returns an error if the
 // directory is in use (ErrInUse) or cannot be read, or if the log needs a newer protocol version.
 func Check(cfg Config) ([]Finding, Summary, error) {
+	if err := cfg.Engines.Check(); err != nil {
+		return nil, Summary{}, fmt.Errorf("checking %s: %w", cfg.Dir, err)
+	}
 	c := &checker{cfg: cfg, fs: readOnly{cfg.FS}, files: map[string]int64{}}
 	if _, err := c.fs.Stat(cfg.Dir); err != nil {
 		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)

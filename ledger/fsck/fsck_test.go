@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // workload returns a sample of everything that a log can contain: more than a bundle of publications, a batch with
@@ -90,7 +91,8 @@ func build(t testing.TB) dir {
 
 func (d dir) check(t testing.TB, deep bool) ([]fsck.Finding, fsck.Summary) {
 	t.Helper()
-	findings, sum, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Member: "ca-a", Deep: deep})
+	findings, sum, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Engines: policies.NewEngines(),
+		Member: "ca-a", Deep: deep})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +196,8 @@ func TestDirectoryInUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Member: "ca-a"}); !errors.Is(err, fsck.ErrInUse) {
+	if _, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Engines: policies.NewEngines(),
+		Member: "ca-a"}); !errors.Is(err, fsck.ErrInUse) {
 		t.Errorf("%v", err)
 	}
 	if err := n.Close(); err != nil {
@@ -317,7 +320,8 @@ func TestJoiningMemberNeedsNoSignerMemory(t *testing.T) {
 		}
 	}
 	for member, missing := range map[string]bool{"ca-a": true, "ca-z": false} {
-		findings, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Member: member})
+		findings, _, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Engines: policies.NewEngines(),
+			Member: member})
 		if err != nil || reports(findings, "signer") != missing || fsck.Differs(findings) != missing {
 			t.Errorf("%s: %v, %v", member, findings, err)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // workload returns a mixed sequence of submissions: single publications, a batch that completes an entry bundle,
@@ -205,7 +206,8 @@ func checkRecovery(c *ledgertest.Consortium, fs vfs.FS, o *nodetest.Oracle, step
 
 // checkDirectory runs fsck on the directory of a stopped node.
 func checkDirectory(fs vfs.FS) error {
-	findings, _, err := fsck.Check(fsck.Config{FS: fs, Dir: "node", Member: "ca-a"})
+	findings, _, err := fsck.Check(fsck.Config{FS: fs, Dir: "node", Engines: policies.NewEngines(),
+		Member: "ca-a"})
 	for _, f := range findings {
 		if !f.Note {
 			err = errors.Join(err, errors.New(f.String()))

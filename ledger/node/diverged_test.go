@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -87,7 +88,8 @@ func TestDivergedFromQuorum(t *testing.T) {
 	}
 	c.checkStaysDiverged("a quorum cosigned a different log")
 	c.Stop("ca-d")
-	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-d"), Member: "ca-d"})
+	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-d"), Engines: policies.NewEngines(),
+		Member: "ca-d"})
 	noted := slices.ContainsFunc(findings, func(f fsck.Finding) bool {
 		return f.Path == layout.Diverged && strings.Contains(f.What, "a quorum cosigned a different log")
 	})

@@ -208,7 +208,7 @@ func (n *Node) Checked(body ledger.Hash) bool {
 
 // Examine adds a body to a new cache under many different hashes, and returns the number of bytes that the cache keeps.
 func Examine(body []byte, times int) (kept int) {
-	f := newFactCache()
+	f := newFactCache(state.Engines{})
 	for i := range times {
 		f.Operation(ledger.Hash{byte(i), byte(i >> 8), byte(i >> 16)}, body)
 	}
@@ -218,7 +218,7 @@ func Examine(body []byte, times int) (kept int) {
 // StaysChecked reports whether the cache still knows that a certificate's signature is valid after it has examined the
 // given number of other bodies.
 func StaysChecked(body []byte, others int) bool {
-	f := newFactCache()
+	f := newFactCache(state.Engines{})
 	if !f.Operation(ledger.Sum(body), body).SelfSigned() {
 		return false
 	}

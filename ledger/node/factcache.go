@@ -12,8 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/state"
-	"github.com/quorate-pki/quorate/policies"
-	starlark "github.com/quorate-pki/quorate/policies/contract"
 )
 
 // factCache implements state.Facts. It caches the parsing and signature checks that run in parallel when a transaction
@@ -25,7 +23,7 @@ type factCache struct {
 	// valid holds verified signatures. The key is the body digest for a self-signed certificate that was evicted from
 	// examined, and the result of fact for all others.
 	valid generations[struct{}]
-	rules *policies.Engine
+	rules ledger.RuleEngine
 
 	contracts *contract.Cache
 }
@@ -36,9 +34,9 @@ const (
 	keptSignatures = 1 << 16
 )
 
-func newFactCache() *factCache {
+func newFactCache(engines state.Engines) *factCache {
 	f := &factCache{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
-		rules: policies.NewEngine(), contracts: contract.NewCache(starlark.New())}
+		rules: engines.Rules, contracts: engines.Contracts}
 	f.examined.onEvict = func(digest ledger.Hash, x *state.Examined) {
 		if x.FoundSelfSigned() {
 			f.valid.put(digest, struct{}{}, 0)

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -205,7 +206,8 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 	c.Start("ca-d")
 	c.expect("an attack after a restart", c.result("ca-d", c.fatal("ca-d")), reason.Quarantined)
 	c.Check(c.ctx, c.oracle)
-	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-a"), Member: "ca-a", Deep: true})
+	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-a"), Engines: policies.NewEngines(),
+		Member: "ca-a", Deep: true})
 	if err != nil || fsck.Differs(findings) {
 		t.Errorf("a deep check: %v, %v", findings, err)
 	}

@@ -42,6 +42,9 @@ type Config struct {
 	Genesis []byte // the signed genesis block
 	Member  string // this member's name
 
+	// Engines run admission rules and contracts. Open and Rebuild require them; Init and Restore do not.
+	Engines state.Engines
+
 	// Replica is nil for a member. A replica needs no name, keys or network.
 	Replica *ReplicaConfig
 
@@ -245,6 +248,9 @@ type answer struct {
 
 // Open starts a node on an initialised directory (step 11 of the commit path).
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	if err := cfg.Engines.Check(); err != nil {
+		return nil, fmt.Errorf("opening %s: %w", cfg.Dir, err)
+	}
 	if err := checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)); err != nil {
 		return nil, err
 	}
@@ -260,7 +266,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Withheld == 0 {
 		cfg.Withheld = 10 * time.Second
 	}
-	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
+	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(cfg.Engines), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
 		pq: newPostQuantum(), broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	n.turns, n.idle.self, n.idle.round = newTurns(), cfg.Member, cfg.Withheld/roundsPerWithheld

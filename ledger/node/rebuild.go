@@ -37,6 +37,9 @@ const rebuildLayers = 64
 // The directory has no signer memory. For a member, either set cfg.Rejoin, or call [Rebuilt.Seal]. If cfg.Replica is not
 // nil, Rebuild applies the blocks without validating them, and verifies the chain of member sets instead.
 func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileReader) (*Rebuilt, error) {
+	if err := cfg.Engines.Check(); err != nil {
+		return nil, fmt.Errorf("rebuilding %s: %w", cfg.Dir, err)
+	}
 	cp, _, err := tlog.ParseNote(note)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the copy's checkpoint: %w", err)
@@ -44,7 +47,7 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 	if err := Init(cfg); err != nil {
 		return nil, err
 	}
-	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache(), running: ctx}, finalLog: cp.Log()}
+	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache(cfg.Engines), running: ctx}, finalLog: cp.Log()}
 	src := &source{note: note, target: &tlog.Verified{Checkpoint: cp}, tiles: bundles}
 	if r.final, _, err = r.n.openDirectory(); err == nil {
 		err = r.replay(ctx, src)

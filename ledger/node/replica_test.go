@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // A testReplica is a replica in memory, which the test feeds from the log of a consortium of four.
@@ -33,8 +34,9 @@ type testReplica struct {
 
 func newTestReplica(t *testing.T) *testReplica {
 	c := ledgertest.BootstrapGoverned(1, 4, 1)
-	r := &testReplica{t: t, log: ledgertest.NewChronicle(c), cfg: node.Config{FS: vfs.NewMem(), Dir: "node", Genesis: c.Genesis,
-		Now: (&ledgertest.Clock{}).Now, Log: slog.New(slog.DiscardHandler)}}
+	r := &testReplica{t: t, log: ledgertest.NewChronicle(c), cfg: node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
+		Genesis: c.Genesis,
+		Now:     (&ledgertest.Clock{}).Now, Log: slog.New(slog.DiscardHandler)}}
 	if err := node.Init(r.cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +63,8 @@ func (r *testReplica) restart(trust tlog.NoteVerifier) {
 	if err := r.Close(); err != nil {
 		r.t.Fatal(err)
 	}
-	if findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Deep: true}); err != nil || fsck.Differs(findings) {
+	if findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Engines: policies.NewEngines(),
+		Deep: true}); err != nil || fsck.Differs(findings) {
 		r.t.Fatalf("fsck: %v, %v", findings, err)
 	}
 	r.open(trust)

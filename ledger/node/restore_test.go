@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // nodeTiles reads a node's tiles, and optionally alters them.
@@ -79,7 +80,8 @@ func checkRestored(t *testing.T, fs vfs.FS, head ledger.Head) {
 	if err := checkDirectory(fs); err != nil {
 		t.Error(err)
 	}
-	_, sum, err := fsck.Check(fsck.Config{FS: fs, Dir: "node", Member: "ca-a"})
+	_, sum, err := fsck.Check(fsck.Config{FS: fs, Dir: "node", Engines: policies.NewEngines(),
+		Member: "ca-a"})
 	if err != nil || sum.Size != head.Size || sum.Root != head.Root {
 		t.Errorf("restored size %d of %d, root %x, %v", sum.Size, head.Size, sum.Root, err)
 	}
@@ -119,7 +121,8 @@ func TestRestoreCrashEverywhere(t *testing.T) {
 			if err := checkDirectory(clone); err != nil {
 				t.Errorf("fsck after a crash before step %d (%s %s), %d%% kept: %v", op.N, op.Kind, op.Path, kept, err)
 			}
-			if _, sum, err := fsck.Check(fsck.Config{FS: clone, Dir: "node", Member: "ca-a"}); err == nil && sum.Height > 0 && sum.Size < head.Size {
+			if _, sum, err := fsck.Check(fsck.Config{FS: clone, Dir: "node", Engines: policies.NewEngines(),
+				Member: "ca-a"}); err == nil && sum.Height > 0 && sum.Size < head.Size {
 				midway++
 			}
 			if err := node.Restore(t.Context(), restoreConfig(c, clone), head.Note, from); err != nil {

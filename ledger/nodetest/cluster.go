@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/policies"
 )
 
 // Cluster is a consortium whose nodes run in this process, with real disks, Raft and TLS on the loopback interface.
@@ -113,7 +114,8 @@ func (c *Cluster) Dir(name string) string { return filepath.Join(c.dir, name) }
 func (c *Cluster) config(name string) node.Config {
 	second := func(p uint64) ed25519.PrivateKey { return c.C.Key(ledgertest.KeyName(name, p, 2)) }
 	log := slog.New(slog.NewTextHandler(testWriter{c.t, name}, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return node.Config{FS: c.signed[name], Dir: c.Dir(name), Genesis: c.C.Genesis, Member: name, LogKey: c.C.Key(name + "/log"),
+	return node.Config{FS: c.signed[name], Dir: c.Dir(name), Engines: policies.NewEngines(),
+		Genesis: c.C.Genesis, Member: name, LogKey: c.C.Key(name + "/log"),
 		CosigningKey: c.C.Key(name + "/cosigning"), BlockKey: c.C.Key(name + "/block"),
 		More: []node.MemberKeys{{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)}}, Now: c.clock(name), Log: log,
 		MLDSAKeys: []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
@@ -344,7 +346,8 @@ func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 	c.sameRecords(ctx)
 	for _, name := range c.Running() {
 		c.Stop(name)
-		findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir(name), Member: name})
+		findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir(name), Engines: policies.NewEngines(),
+			Member: name})
 		if err != nil {
 			c.t.Fatal(err)
 		}

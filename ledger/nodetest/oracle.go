@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -22,7 +23,8 @@ import (
 // Config returns the configuration of member ca-a's node on the given file system. The node ticks only once an hour, so
 // timers do not affect a test.
 func Config(c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock) node.Config {
-	return node.Config{FS: fs, Dir: "node", Genesis: c.Genesis, Member: "ca-a", LogKey: c.Key("ca-a/log"),
+	return node.Config{FS: fs, Dir: "node", Engines: policies.NewEngines(),
+		Genesis: c.Genesis, Member: "ca-a", LogKey: c.Key("ca-a/log"),
 		CosigningKey: c.Key("ca-a/cosigning"), BlockKey: c.Key("ca-a/block"), Now: clock.Now,
 		Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Tick: time.Hour, Segment: 2000}
 }

@@ -32,10 +32,8 @@ type Facts interface {
 }
 
 // Direct implements Facts by computing each result on demand.
-type Direct struct {
-	Rules     ledger.RuleEngine // if nil, validation fails on a channel that has admission rules
-	Contracts *contract.Cache   // if nil, executing a call or a proposed deployment fails
-}
+// If a block needs an engine that is nil, its execution fails with an error and has no verdicts.
+type Direct Engines
 
 var _ Facts = Direct{}
 

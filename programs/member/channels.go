@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -174,11 +175,13 @@ func (c *Channel) checkKeys(h *wire.Health) {
 // startChannel opens a channel's node and connects it to its peers. It returns once the node is ready.
 func (m *Member) startChannel(ctx context.Context, c *Channel, log *slog.Logger) (*node.Node, error) {
 	c.keys, c.log = m.cfg.Keys, log
-	nc := node.Config{FS: vfs.Default, Dir: c.Data, Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log, Executions: &m.executions,
+	nc := node.Config{FS: vfs.Default, Dir: c.Data, Engines: policies.NewEngines(),
+		Genesis: c.GenesisBlock, Member: m.Name, Now: m.cfg.Now, Log: log, Executions: &m.executions,
 		LogKey: m.cfg.Keys.Log, CosigningKey: m.cfg.Keys.Cosigning, BlockKey: m.cfg.Keys.Block, MLDSAKeys: []crypto.Signer{m.cfg.Keys.mldsa, m.cfg.Keys.more.mldsa},
 		More: []node.MemberKeys{{Log: m.cfg.Keys.more.Log, Cosigning: m.cfg.Keys.more.Cosigning, Block: m.cfg.Keys.more.Block}}}
 	if r := c.replica; r != nil {
-		nc = node.Config{FS: nc.FS, Dir: nc.Dir, Genesis: nc.Genesis, Now: nc.Now, Log: log,
+		nc = node.Config{FS: nc.FS, Dir: nc.Dir, Engines: policies.NewEngines(),
+			Genesis: nc.Genesis, Now: nc.Now, Log: log,
 			Replica: &node.ReplicaConfig{Trust: r.policy.Client(), Follow: r.follow}}
 	}
 	if m.port != nil {

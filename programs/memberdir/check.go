@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -112,7 +113,8 @@ func (f *DirectoryCheck) node(name string) error {
 
 // data checks a node's data directory, and prefixes the paths in its findings.
 func (f *DirectoryCheck) data(name, dir, prefix string) error {
-	findings, sum, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: dir, Member: name, Deep: f.Deep})
+	findings, sum, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: dir, Engines: policies.NewEngines(),
+		Member: name, Deep: f.Deep})
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/operate"
@@ -65,7 +66,8 @@ func openMember(t *testing.T, dir string) *node.Node {
 		}
 		return k.(ed25519.PrivateKey)
 	}
-	n, err := node.Open(context.Background(), node.Config{FS: vfs.Default, Dir: filepath.Join(dir, "nodes", "ca-a"), Genesis: genesis, Member: "ca-a",
+	n, err := node.Open(context.Background(), node.Config{FS: vfs.Default, Dir: filepath.Join(dir, "nodes", "ca-a"), Engines: policies.NewEngines(),
+		Genesis: genesis, Member: "ca-a",
 		Now: time.Now, Log: bootstrap.QuietLog(), LogKey: key(ledger.KeyLog), CosigningKey: key(ledger.KeyCosigning), BlockKey: key(ledger.KeyBlock)})
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -78,7 +79,8 @@ func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Reb
 	if err := os.RemoveAll(c.scratch()); err != nil {
 		return nil, err
 	}
-	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
+	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Engines: policies.NewEngines(),
+		Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
 	if c.replica {
 		cfg.Rejoin, cfg.Replica = false, &node.ReplicaConfig{}
 	}
