@@ -213,7 +213,7 @@ type Refusal struct {
 
 // Why returns each refusal of a certificate by an admission rule, with the rule's message.
 func Why(ctx context.Context, c *client.Client, der []byte) ([]Refusal, error) {
-	e, err := c.Explain(ctx, der)
+	e, err := c.CertificateHistory(ctx, der)
 	if err != nil {
 		return nil, err
 	}

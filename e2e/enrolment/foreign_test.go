@@ -59,7 +59,7 @@ func TestVendorNeverJoins(t *testing.T) {
 	const did = `did:quorate:quorate.example:foreign:op-one:foreign-outside:OUT-A`
 	s.run(`quorate status --save op.status --save-receipt op.receipt A/op.pem`, absent)
 	s.run(`quorate verify --status-proof op.status --receipt op.receipt A/op.pem`, absent)
-	for _, command := range []string{"status " + name, "status " + did, "history " + name, "history A/op.pem", "explain A/op.pem"} {
+	for _, command := range []string{"status " + name, "status " + did, "history " + name, "history A/op.pem"} {
 		s.run("quorate "+command, absent)
 	}
 	s.fails(`quorate status A/leaf.pem`, `unknown`)

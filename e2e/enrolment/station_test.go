@@ -53,7 +53,7 @@ func TestStationGuide(t *testing.T) {
 		script += block[2]
 	}
 	script += `
-quorate explain ACME-000002.pem
+quorate history ACME-000002.pem
 quorate verify --published-only ACME-000002.pem
 openssl verify -CAfile ca.pem ACME-000001.pem
 python3 line.py ACME-000001 chip1.csr | cmp - ACME-000001.pem
@@ -87,7 +87,7 @@ quorate status acme-cells/ACME-000002
 quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000002
 openssl verify -CAfile ca.pem shipped/*.pem
 openssl x509 -noout -text -in shipped/ACME-000002.pem
-quorate explain shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example", "key possession: attested")
+quorate history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example", "key possession: attested")
 }
 
 // TestStationSurvivesKill kills a station while eight clients send requests and it closes and uploads batches. Every

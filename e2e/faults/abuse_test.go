@@ -135,7 +135,7 @@ func unpublishedOCSPRequest(t *testing.T) []byte {
 func (c *cluster) probe(ctx context.Context, i int, ocspRequest []byte) error {
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, question := range []struct{ method, path, body string }{
-		{"GET", "/readyz", ""}, {"GET", "/v1/main/checkpoint", ""}, {"GET", "/log/main/0/tile/entries/000.p/1", ""}, {"GET", "/v1/main/status/1", ""}, {"GET", "/v1/main/explain/1", ""},
+		{"GET", "/readyz", ""}, {"GET", "/v1/main/checkpoint", ""}, {"GET", "/log/main/0/tile/entries/000.p/1", ""}, {"GET", "/v1/main/status/1", ""}, {"GET", "/v1/main/history/certificate/1", ""},
 		{"POST", "/v1/main/dry-run", "no transaction"}, {"POST", "/v1/main/status", `{"log_indexes": [1]}`}, {"GET", "/ocsp/responder.pem", ""},
 		{"POST", "/ocsp", string(ocspRequest)},
 	} {
@@ -303,7 +303,7 @@ func (a *abuser) unreadResponses(i int, paths ...string) {
 
 // endlessBody sends a chunked body that exceeds every limit.
 func (a *abuser) endlessBody(i int) {
-	paths := []string{"/v1/main/transactions", "/v1/main/dry-run", "/v1/main/status", "/v1/main/explain", "/ocsp", "/nowhere"}
+	paths := []string{"/v1/main/transactions", "/v1/main/dry-run", "/v1/main/status", "/v1/main/history/certificate", "/ocsp", "/nowhere"}
 	for _, path := range paths {
 		a.to(i, func(conn net.Conn) error {
 			if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nTransfer-Encoding: chunked\r\n\r\n", path); err != nil {
@@ -416,7 +416,7 @@ func (a *abuser) largestBatches(i int, published []byte) {
 	}
 	a.ask(web, i, http.MethodPost, "/v1/main/status", newest(wire.MaxStatuses))
 	a.ask(web, i, http.MethodPost, "/v1/main/receipts", newest(ledger.MaxOperations))
-	a.ask(web, i, http.MethodPost, "/v1/main/explain", published)
+	a.ask(web, i, http.MethodPost, "/v1/main/history/certificate", published)
 }
 
 // ask sends one request and returns the response body, or nil. The member may answer, rate-limit the request or close

@@ -111,10 +111,10 @@ func (w *world) issue(want reason.Code, items ...client.Issuance) (indexes []uin
 	return indexes
 }
 
-// expect checks a certificate's status and reason in its explanation, its status proof and what OCSP reads.
+// expect checks a certificate's status and reason in its history, its status proof and what OCSP reads.
 func (w *world) expect(der []byte, status ledger.Status, why uint64) {
 	w.t.Helper()
-	e, err := w.Client.Explain(w.t.Context(), der)
+	e, err := w.Client.CertificateHistory(w.t.Context(), der)
 	if err != nil || e.Verified == nil {
 		w.t.Fatalf("explaining: %v", err)
 	}

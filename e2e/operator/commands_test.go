@@ -65,7 +65,7 @@ func TestCommands(t *testing.T) {
 	write("b.pem", ca.EncodeCertificate(b.Certificate))
 	run(0, "status --save a.status --save-receipt a.receipt a.pem", "status +good")
 	run(0, "verify --receipt a.receipt --status-proof a.status a.pem", "good")
-	run(0, "explain a.pem", `(?s)as operator certificate.*service key.*key possession: attested`)
+	run(0, "history a.pem", `(?s)as operator certificate.*service key.*key possession: attested`)
 	run(0, "revoke $O --reason keyCompromise a.pem", "revoked")
 	run(0, "suspend $V d/cert.pem", "suspended")
 	run(1, "status b.pem", "status +suspended")

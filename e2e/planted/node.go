@@ -135,7 +135,7 @@ var nodeBugs = []bug{
 	{"settled-too-early", "a member does not claim to be up to date while a tree that it cosigned is not final locally", "ledger/node/settled.go",
 		[]edit{{"h.Size >= p.newest.Size ||", "h.Size > 0 ||"}}, "ledger/node", "TestNoResultWithoutCosignatures"},
 	{"rekey-refused-unseen", "a rejected rekey can be found by its new certificate", "ledger/node/store.go",
-		[]edit{{"if err := s.noteRekeys(b, blocks); err != nil {", "if err := s.noteRekeys(b, nil); err != nil {"}}, "e2e/scripts", "TestScripts/^explain$"},
+		[]edit{{"if err := s.noteRekeys(b, blocks); err != nil {", "if err := s.noteRekeys(b, nil); err != nil {"}}, "e2e/scripts", "TestScripts/^history$"},
 	{"blamed-for-nothing", "a leader is not blamed for omitting a revocation that no longer has an effect", "ledger/node/revocationretry.go",
 		[]edit{{"	if permanent {", "	if false {"}}, "ledger/node", "TestRedundantRevocationIsDropped"},
 	{"withheld-for-ever", "members let their cosignatures go stale while a leader withholds a revocation", "ledger/node/revocationretry.go",

@@ -511,7 +511,7 @@ func TestProxyBrieflyRateLimits(t *testing.T) {
 	}
 }
 
-// TestFailoverFromLaggingNode checks that "explain" uses the second node if the first does not know the certificate
+// TestFailoverFromLaggingNode checks that "history" uses the second node if the first does not know the certificate
 // yet.
 func TestFailoverFromLaggingNode(t *testing.T) {
 	testtier.Soak(t)
@@ -523,7 +523,7 @@ func TestFailoverFromLaggingNode(t *testing.T) {
 			before[c] = a.body
 		}
 		return body
-	}, indeterminate, "explain", cert)
+	}, indeterminate, "history", cert)
 	w.must("submit", w.line(cert)...)
 	w.withHonestNode = true
 	out := w.expect("after it is published", func(c string, raw []byte, a *answer) []byte {
@@ -531,7 +531,7 @@ func TestFailoverFromLaggingNode(t *testing.T) {
 			body(before[c])(a)
 		}
 		return raw
-	}, []int{cli.ExitYes}, "explain", "--node", w.node, cert)
+	}, []int{cli.ExitYes}, "history", "--node", w.node, cert)
 	if !strings.Contains(out, "\npublished    log index ") {
 		t.Errorf("the output does not show the publication:\n%s", out)
 	}

@@ -97,6 +97,9 @@ func class(r *http.Request) string {
 	if name == "status" && r.Method == http.MethodPost {
 		return "many statuses"
 	}
+	if name == "history" && words[3] == "certificate" {
+		return "certificate history"
+	}
 	if name == "receipts" && words[3] == "0" {
 		return "channel"
 	}
@@ -403,9 +406,9 @@ func TestProxyBreaksAnswers(t *testing.T) {
 					return body
 				}, func() {
 					code, out := w.run(w.proxy, v.command, v.args(w, subject)...)
-					// Records, and the receipt that "history" reads, only help to find a certificate. Without them a
-					// command asks in another way, and verifies that answer. "revoke" reads the history only for a remark.
-					optional := kind == "records" || kind == "history" && v.command == "revoke" || kind == "receipts" && v.command == "history"
+					// Records only help to find a certificate. Without them a command asks in another way, and
+					// verifies that answer. "revoke" reads the history only for a remark.
+					optional := kind == "records" || kind == "history" && v.command == "revoke"
 					if code == cli.ExitYes && (!optional || !v.outputIsTrue(w, subject, out)) {
 						t.Errorf("%s, %s %s: exit 0\n%s", v.name, kind, b.name, out)
 					}
@@ -426,8 +429,8 @@ func TestProxyFlipsBits(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 2)
-	partlyUnverified := []string{"transactions", "records", "certificates", "many statuses", "explain", "history", "proposals", "ocsp", "entries", "events", "delegations"} // These classes have unverified parts:
-	// the mapping of statuses to proofs; the parts of an explanation, history or proposal that have no proof; the
+	partlyUnverified := []string{"transactions", "records", "certificates", "many statuses", "certificate history", "history", "proposals", "ocsp", "entries", "events", "delegations"} // These classes have unverified parts:
+	// the mapping of statuses to proofs; the parts of a history or proposal that have no proof; the
 	// unsigned parts of an OCSP response; the genesis entry apart from the member set; the feed's descriptions of its
 	// entries; and the expiry of a responder certificate.
 	for _, v := range commandCases() {

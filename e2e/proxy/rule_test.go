@@ -25,7 +25,7 @@ func ruleCases() []commandCase {
 		}},
 		{"rule diff", "rule diff", (*world).activeRuleFile, plain, []string{"records", "receipts"}, true, nil},
 		{"rule try", "rule try", (*world).activeRuleFile, plain, []string{"checkpoint", "events", "records", "receipts"}, true, nil},
-		{"rule explain", "rule explain", (*world).published, plain, []string{"explain", "records", "receipts"}, true, nil},
+		{"rule explain", "rule explain", (*world).published, plain, []string{"certificate history", "records", "receipts"}, true, nil},
 	}
 }
 

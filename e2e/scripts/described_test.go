@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
-// described URL [CHANNEL] fetches every entry, explanation, history and proposal of a channel as JSON, and validates
+// described URL [CHANNEL] fetches every entry, history and proposal of a channel as JSON, and validates
 // each response against the node's OpenAPI document. Scripts that write to the log end with it.
 func scriptDescribed(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || len(args) > 2 {
@@ -57,7 +57,7 @@ func (l *describedLog) read() (map[string]int, error) {
 	if err := l.get("/", &head); err != nil {
 		return nil, err
 	}
-	kinds, also := map[string]int{}, map[string]bool{"/proposals": true, "/explain/999999999": true, "/transactions/00": true, "/events?from=x": true}
+	kinds, also := map[string]int{}, map[string]bool{"/proposals": true, "/history/certificate/999999999": true, "/transactions/00": true, "/events?from=x": true}
 	for from := uint64(0); from < head.Size; {
 		var page wire.Events
 		if err := l.get(fmt.Sprintf("/events?from=%d", from), &page); err != nil {
@@ -73,7 +73,7 @@ func (l *describedLog) read() (map[string]int, error) {
 			case e.Kind == "propose":
 				also[fmt.Sprintf("/proposals/%d", e.LogIndex)] = true
 			case e.Publication != nil:
-				also[fmt.Sprintf("/explain/%d", e.LogIndex)] = true
+				also[fmt.Sprintf("/history/certificate/%d", e.LogIndex)] = true
 			case e.Lifecycle != nil:
 				also["/history/"+e.Lifecycle.Device] = true
 			}

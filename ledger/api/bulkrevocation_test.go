@@ -12,7 +12,7 @@ import (
 )
 
 // TestBulkRevocationIsProvedAndExplained checks that a bulk revocation is proved as the cause for exactly the
-// certificates that it revoked, and that Explain reports it.
+// certificates that it revoked, and that CertificateHistory reports it.
 func TestBulkRevocationIsProvedAndExplained(t *testing.T) {
 	s := serve(t, 3)
 	nonce := uint64(5000)
@@ -40,7 +40,7 @@ func TestBulkRevocationIsProvedAndExplained(t *testing.T) {
 
 	c := s.client(t)
 	for i, der := range ders {
-		e, err := c.Explain(t.Context(), der)
+		e, err := c.CertificateHistory(t.Context(), der)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ const (
 	maxUpdates     = 256 // updates of snapshots, of at most 1 MiB each
 	maxEvidence    = 16  // misbehaviour reports
 	maxDelegations = 16  // uploads of responder certificates
-	maxPages       = 16  // explanations and histories, of at most 3 MiB each
+	maxPages       = 16  // histories, of at most 3 MiB each
 	maxBundles     = 32  // entry bundles, of at most 16 MiB each; a log reader needs only a few at a time
 )
 

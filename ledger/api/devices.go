@@ -112,14 +112,14 @@ func (x *deviceProver) entry(index uint64, withStatus bool) (*wire.ProvedEntry, 
 
 // operatorCertificates returns the operator certificates in a device's record, with their receipts and status
 // histories.
-func (x explainer) operatorCertificates(key ledger.Hash) ([]wire.CertificateHistory, error) {
+func (x historyReader) operatorCertificates(key ledger.Hash) ([]wire.PublicationHistory, error) {
 	k, err := record.ReadKey(record.GetterOf(x.ctx, x.reader), key)
 	if err != nil || k == nil {
 		return nil, err
 	}
-	var out []wire.CertificateHistory
+	var out []wire.PublicationHistory
 	for _, index := range k.Issued {
-		var c wire.CertificateHistory
+		var c wire.PublicationHistory
 		if c.Publication, err = x.prove(index); err != nil {
 			return nil, err
 		}
@@ -131,9 +131,9 @@ func (x explainer) operatorCertificates(key ledger.Hash) ([]wire.CertificateHist
 	return out, nil
 }
 
-// findOperator looks for an operator certificate by its SHA-256. If there is one, it adds its device's lifecycle to the
-// explanation and returns its status.
-func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*record.CertificateInfo, error) {
+// findOperator looks for an operator certificate by its SHA-256. If there is one, it notes in out whether the device's
+// key is blocklisted, and returns the certificate's status.
+func (x historyReader) findOperator(out *wire.CertificateHistory, der ledger.Hash) (*record.CertificateInfo, error) {
 	get := record.GetterOf(x.ctx, x.reader)
 	index, found, err := record.FindOperatorCertificate(get, der)
 	if err != nil || !found {
@@ -148,6 +148,5 @@ func (x explainer) findOperator(out *wire.Explanation, der ledger.Hash) (*record
 		return nil, err
 	}
 	out.Blocklisted = out.Blocklisted || identity != nil && identity.Blocklisted
-	out.Lifecycle, out.MoreLifecycle, err = x.lifecycle(c.Device)
-	return &record.CertificateInfo{LogIndex: index, DER: der, EntryStatus: c.EntryStatus}, err
+	return &record.CertificateInfo{LogIndex: index, DER: der, EntryStatus: c.EntryStatus}, nil
 }

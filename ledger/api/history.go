@@ -39,12 +39,12 @@ func (a *api) history(w http.ResponseWriter, r *http.Request) error {
 }
 
 func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) (*wire.History, error) {
-	x := explainer{ctx, reader}
+	x := historyReader{ctx, reader}
 	h, err := reader.Head(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out := &wire.History{Device: hex.EncodeToString(device[:]), AsOf: h.Time, Size: h.Size, Certificates: []wire.CertificateHistory{}, Activations: []wire.ActivationHistory{}}
+	out := &wire.History{Device: hex.EncodeToString(device[:]), AsOf: h.Time, Size: h.Size, Certificates: []wire.PublicationHistory{}, Activations: []wire.ActivationHistory{}}
 	get := record.GetterOf(ctx, reader)
 	var d record.Device
 	found, err := get.Into(record.KindDevice, device[:], &d)
@@ -67,7 +67,7 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 		return nil, err
 	}
 	for _, index := range indexes {
-		c := wire.CertificateHistory{}
+		c := wire.PublicationHistory{}
 		if c.Publication, err = x.prove(index); err == nil {
 			c.Course, err = x.statusHistory(index, logEnd, maxHistoryChanges, c.Publication.Publication)
 		}
@@ -100,7 +100,7 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 
 // certificates returns the log indexes of a device's newest certificates, across its current and earlier keys, oldest
 // first.
-func (x explainer) certificates(out *wire.History, key ledger.Hash) (indexes []uint64, owner ledger.OrgID, err error) {
+func (x historyReader) certificates(out *wire.History, key ledger.Hash) (indexes []uint64, owner ledger.OrgID, err error) {
 	keys := []ledger.Hash{key}
 	for _, e := range slices.Backward(out.Lifecycle) {
 		if e.Lifecycle.Step == ledger.OpRekey.String() {
@@ -133,7 +133,7 @@ func (x explainer) certificates(out *wire.History, key ledger.Hash) (indexes []u
 }
 
 // organisations adds the registrations of the organisations that a history names.
-func (x explainer) organisations(out *wire.History, owner ledger.OrgID) error {
+func (x historyReader) organisations(out *wire.History, owner ledger.OrgID) error {
 	ids := []string{owner.String()}
 	for _, e := range out.Lifecycle {
 		if !slices.Contains(ids, e.Lifecycle.Holder) {
@@ -166,4 +166,128 @@ func (x explainer) organisations(out *wire.History, owner ledger.OrgID) error {
 		}
 	}
 	return nil
+}
+
+// historyReader reads log entries and their proofs for one request.
+type historyReader struct {
+	ctx    context.Context
+	reader record.Reader
+}
+
+// bulkRevocations returns the bulk revocations of the target with the given id.
+func (x historyReader) bulkRevocations(target []byte) ([]record.BulkRevocation, error) {
+	return record.BulkRevocationsOf(target, record.GetterOf(x.ctx, x.reader).Into)
+}
+
+// bulkRevokedBy returns the log indexes of the bulk revocations that cover a publication.
+func (x historyReader) bulkRevokedBy(p *wire.Publication, index uint64) (out []uint64, err error) {
+	for _, id := range []string{p.Endorser, p.Owner, p.ServiceKey, p.Batch} {
+		if id == "" {
+			continue
+		}
+		target, err := hex.DecodeString(id)
+		if err != nil {
+			return nil, err
+		}
+		revocations, err := x.bulkRevocations(target)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range revocations {
+			if c.Covers(index) && !slices.Contains(out, c.LogIndex) {
+				out = append(out, c.LogIndex)
+			}
+		}
+	}
+	return out, nil
+}
+
+// statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
+// publication, the changes include the bulk revocations that cover it.
+func (x historyReader) statusHistory(index, before uint64, most int, pub *wire.Publication) (out wire.Course, err error) {
+	after := record.ChangeKey(index, before)
+	indexes, more, err := x.newest(record.KindChange, after[:8], after, most, func(key []byte) (uint64, error) {
+		_, change, err := record.ParseChangeKey(key)
+		return change, err
+	})
+	if err != nil {
+		return out, err
+	}
+	if pub != nil {
+		revocations, err := x.bulkRevokedBy(pub, index)
+		if err != nil {
+			return out, err
+		}
+		indexes = append(indexes, slices.DeleteFunc(revocations, func(at uint64) bool { return at >= before })...)
+		slices.Sort(indexes)
+		if extra := len(indexes) - most; extra > 0 {
+			indexes, more = indexes[extra:], true
+		}
+	}
+	out.MoreChanges = more
+	if out.Changes, err = x.proveAll(indexes); err != nil {
+		return out, err
+	}
+	s, err := x.reader.Status(x.ctx, index)
+	out.Status, out.StatusProof = s.Status.String(), string(s.Proof)
+	return out, err
+}
+
+// lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.
+func (x historyReader) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error) {
+	indexes, more, err := x.newest(record.KindLifecycle, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
+		_, index, err := record.ParseLifecycleKey(key)
+		return index, err
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	out, err := x.proveAll(indexes)
+	return out, more, err
+}
+
+// newest reads up to most log indexes from records that sort newest first. It returns them oldest first, and reports
+// whether there are more.
+func (x historyReader) newest(kind record.Kind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (indexes []uint64, more bool, err error) {
+	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
+		if err != nil {
+			return nil, false, err
+		}
+		index, err := parse(rec.Key)
+		if err != nil {
+			return nil, false, err
+		}
+		if len(indexes) == most {
+			more = true
+			break
+		}
+		indexes = append(indexes, index)
+	}
+	slices.Reverse(indexes)
+	return indexes, more, nil
+}
+
+func (x historyReader) proveAll(indexes []uint64) ([]wire.Proved, error) {
+	out := []wire.Proved{}
+	for _, index := range indexes {
+		p, err := x.prove(index)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+func (x historyReader) prove(index uint64) (wire.Proved, error) {
+	entry, err := x.reader.Entry(x.ctx, index)
+	if err != nil {
+		return wire.Proved{}, err
+	}
+	event, err := wire.Describe(index, entry)
+	if err != nil {
+		return wire.Proved{}, err
+	}
+	receipt, err := x.reader.Receipt(x.ctx, index)
+	return wire.Proved{Event: event, Receipt: string(receipt)}, err
 }

@@ -141,12 +141,12 @@ func TestHistory(t *testing.T) {
 	if n := len(h.History.Activations[0].Changes); n != 3 || h.Activations[0].Change.Reason != ledger.Superseded || h.Activations[1].Change.Reason != ledger.Cessation {
 		t.Errorf("the first activation has %d changes and ended for reason %d", n, h.Activations[0].Change.Reason)
 	}
-	// Explain reports the same lifecycle for each of the device's certificates.
-	e, err := c.Explain(t.Context(), l.c.Device("ACME-1", "acme-cells.example", 0))
-	if err != nil || len(e.Lifecycle) != 6 || e.Expect.OCSP != "revoked, superseded" || len(e.Changes) != 1 {
+	// Each of the device's certificates leads to the same device.
+	e, err := c.CertificateHistory(t.Context(), l.c.Device("ACME-1", "acme-cells.example", 0))
+	if err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "revoked, superseded" || len(e.Changes) != 1 {
 		t.Errorf("explained: %+v %v", e, err)
 	}
-	if e, err = c.Explain(t.Context(), l.c.DeviceKey("ACME-1", "acme-cells.example", "device/ACME-1c", 0)); err != nil || len(e.Lifecycle) != 6 || e.Expect.OCSP != "good" ||
+	if e, err = c.CertificateHistory(t.Context(), l.c.DeviceKey("ACME-1", "acme-cells.example", "device/ACME-1c", 0)); err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "good" ||
 		e.Published.Effects.Evidence != ledger.EvidenceOwner {
 		t.Errorf("explained: %+v %v", e, err)
 	}

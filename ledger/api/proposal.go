@@ -63,7 +63,7 @@ func (a *api) proposal(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer leave()
-	x := explainer{r.Context(), a.cfg.Reader}
+	x := historyReader{r.Context(), a.cfg.Reader}
 	out, err := x.proposal(i)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (a *api) proposal(w http.ResponseWriter, r *http.Request) error {
 }
 
 // proposal reads a proposal and proves its entries.
-func (x explainer) proposal(index uint64) (*wire.ProposalPage, error) {
+func (x historyReader) proposal(index uint64) (*wire.ProposalPage, error) {
 	h, err := x.reader.Head(x.ctx)
 	if err != nil {
 		return nil, err

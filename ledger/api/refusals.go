@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// maxRefusals is the number of rejections that an explanation lists. It keeps the newest.
+// maxRefusals is the number of rejections that a certificate's history lists. It keeps the newest.
 const maxRefusals = 16
 
 // attempt is a rejection as the index records it.
@@ -29,7 +29,7 @@ type attempt struct {
 
 // refusals adds the rejected attempts to publish a certificate, under any profile, or to replace it by a rekey. It
 // reads only the newest, because any authorised submitter can add more.
-func (x explainer) refusals(out *wire.Explanation, der []byte, cert *profile.Certificate) error {
+func (x historyReader) refusals(out *wire.CertificateHistory, der []byte, cert *profile.Certificate) error {
 	issuers, err := x.issuers(cert)
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func (x explainer) refusals(out *wire.Explanation, der []byte, cert *profile.Cer
 }
 
 // attempts returns the newest rejections of a publication.
-func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
+func (x historyReader) attempts(p ledger.Publish) (found []attempt, err error) {
 	body := ledger.Sum(ledger.EncodeBody(ledger.OpPublish, p))
 	for rec, err := range x.reader.Records(x.ctx, record.KindRefusal, body[:], nil) {
 		if err != nil {
@@ -93,7 +93,7 @@ func (x explainer) attempts(p ledger.Publish) (found []attempt, err error) {
 }
 
 // rekeys returns the rejected rekeys to or from a certificate that this node still has.
-func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attempt, err error) {
+func (x historyReader) rekeys(der []byte, cert *profile.Certificate) (found []attempt, err error) {
 	for rec, err := range x.reader.Records(x.ctx, record.KindRekey, nil, nil) {
 		if err != nil {
 			return nil, err
@@ -111,7 +111,7 @@ func (x explainer) rekeys(der []byte, cert *profile.Certificate) (found []attemp
 
 // issuers returns the CAs that a submission of a certificate may have named: nil for no CA, and each registered CA with
 // the certificate's issuer name.
-func (x explainer) issuers(cert *profile.Certificate) ([]*ledger.Hash, error) {
+func (x historyReader) issuers(cert *profile.Certificate) ([]*ledger.Hash, error) {
 	out := []*ledger.Hash{nil}
 	if cert == nil || !cert.Issued() {
 		return out, nil

@@ -78,7 +78,7 @@ func TestStaleNodeIsSkipped(t *testing.T) {
 		if err != nil || !got.AsOf.Equal(one.AsOf) || f.Known().Size != got.Size {
 			t.Errorf("%s, followed: %+v, %v; the status is as of %v", x.name, got, err, one.AsOf)
 		}
-		story, err := c().Explain(t.Context(), der)
+		story, err := c().CertificateHistory(t.Context(), der)
 		if err != nil || !story.AsOf.Equal(one.AsOf) {
 			t.Errorf("%s, explained: %+v, %v; the status is as of %v", x.name, story, err, one.AsOf)
 		}

@@ -36,13 +36,15 @@ func (a *api) v1(r routes) {
 	r.get("/snapshot", a.snapshot, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/snapshot/{index}", a.snapshotUpdate, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/records/{kind}", a.records, reason.BadRequest, reason.Busy, reason.RateLimited)
-	r.get("/explain/{index}", a.explainEntry, reason.BadRequest, reason.NotFound, reason.NotAPublication, reason.Busy, reason.RateLimited)
-	r.post("/explain", a.explainCertificate, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.post("/evidence", a.accuse, accusing...)
 	r.post("/delegations", a.delegate, delegating...)
 	r.get("/proposals", a.proposals, reason.BadRequest, reason.Busy, reason.RateLimited)
 	r.get("/proposals/{index}", a.proposal, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/history/{device}", a.history, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
+	r.get("/history/certificate/{index}", a.historyByIndex,
+		reason.BadRequest, reason.NotFound, reason.NotAPublication, reason.Busy, reason.RateLimited)
+	r.post("/history/certificate", a.historyByCertificate,
+		reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	a.contractRoutes(r)
 	r.get("/events", newFeed(a.cfg, a.slots.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 }

@@ -203,7 +203,7 @@ func newRevoke() *cobra.Command {
 		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no longer be
 submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
 
-Name the batch by its file or its id. "quorate explain" shows the batch id of any of its certificates.
+Name the batch by its file or its id. "quorate history" shows the batch id of any of its certificates.
 
 With --csv or --range, only those serials are revoked, and the command needs the batch file. A serial that is not in the
 batch or not published is reported, and the exit code is then 1. You can interrupt the command and run it again.`,

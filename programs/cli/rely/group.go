@@ -10,7 +10,7 @@ import (
 
 // Group returns the commands that relying parties use to check certificates.
 func Group() cli.Group {
-	return cli.Group{Title: "Relying parties:", Commands: []*cobra.Command{newPolicy(), newVerify(), newStatus(), newSnapshot(), newExplain(), newHistory(),
+	return cli.Group{Title: "Relying parties:", Commands: []*cobra.Command{newPolicy(), newVerify(), newStatus(), newSnapshot(), newHistory(),
 		cli.Noun("did", "Resolve decentralised identifiers", newDIDResolve()),
 		gateways.New()}}
 }

@@ -6,10 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,198 +14,234 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/refusal"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
 func newHistory() *cobra.Command {
-	var org string
-	var maxAge time.Duration
+	var q historyQuery
 	cmd := &cobra.Command{
-		Use:   "history --node URL --policy FILE [--org ORG] [--json] [--max-age 10m] CERT",
-		Short: "Show the verified history of a device",
-		Long: `Show every certificate of a device and its status, and every transfer, activation, rekey, return and retirement.
+		Use:   "history --node URL --policy FILE [--org ORG] [--all-channels] [--json] [--max-age 10m] CERT",
+		Short: "Show everything that the log records about a certificate and its device",
+		Long: `Show which key endorsed a certificate, in which namespace and with what evidence. List every change
+of its status and every refused submission or rekey that involves it. For its device, list every other certificate,
+and every transfer, activation, rekey, return and retirement.
 
 ` + cli.DeviceNameHelp + `
-With --org, the argument is only the serial or instance id.
+For a device, the certificate is the one that quorate status checks. With --org, the argument is only the serial or
+instance id.
 
 The command verifies each log entry by its receipt and each status by its proof. Each lifecycle event refers to the
-previous one, so a node cannot omit an event in between. The command cannot verify that there is no later event. With
---json it prints the verified response of GET /v1/<channel>/history/<device>.
+previous one, so a node cannot omit an event in between. The command cannot verify that the node has left nothing else
+out. A submission with a bad signature, format or expiry time never reaches the log, so it does not appear here.
 
-Exit code 0: the device has a good certificate; 1: it has none; 3: the device is unknown, or the answer is too old.`,
+With --json the command prints the verified response of POST /v1/<channel>/history/certificate, with that of
+GET /v1/<channel>/history/<device> as "device". With --all-channels it prints one such object per line, and adds
+"channel". The exit codes are those of quorate status.`,
 		Example: `  quorate history --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem
   quorate history --node http://127.0.0.1:8440 --policy q/policy acme-cells/ACME-000001`,
-		Args: cobra.ExactArgs(1),
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, a []string) error { return q.run(cmd, a[0]) },
 	}
+	q.remote.Flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&org, "org", "", "short name of the device's owner; the argument is then a serial")
-	f.DurationVar(&maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) (shownHistory, error) {
-		l, err := historyOf(cmd.Context(), c, a[0], org)
-		if err != nil {
-			return shownHistory{}, err
-		}
-		good := false
-		for i, s := range l.Certificates {
-			good = good || s.Status == ledger.Good && valid(l, i) == nil
-		}
-		return shownHistory{l}, cmp.Or(cli.AfterResult(l.Fresh(time.Now(), maxAge)), cli.NoIf(!good))
-	}, printHistory)
+	f.StringVar(&q.org, "org", "", "short name of the device's owner; the argument is then a serial")
+	f.BoolVar(&q.allChannels, "all-channels", false, "look on every channel that the nodes serve")
+	f.BoolVar(&q.asJSON, "json", false, "print the history as JSON, proofs included")
+	f.DurationVar(&q.maxAge, "max-age", DefaultMaxAge, maxAgeHelp)
+	return cmd
 }
 
-// historyOf returns the history of the device that arg names. If org is not empty, arg is a serial.
-func historyOf(ctx context.Context, c *client.Client, arg, org string) (*client.VerifiedHistory, error) {
+// historyQuery holds the flags of the history command.
+type historyQuery struct {
+	remote              cli.Remote
+	org                 string
+	allChannels, asJSON bool
+	maxAge              time.Duration
+}
+
+// A history is what one channel records about a certificate and its device.
+type history struct {
+	der         []byte                             // nil for a foreign device, which has no certificate
+	certificate *client.VerifiedCertificateHistory // nil if der is nil
+	device      *client.VerifiedHistory            // nil if the certificate is not published, or not for a device
+	lookup      client.LookupResult                // the members' answers, if the certificate is not published
+}
+
+func (q *historyQuery) run(cmd *cobra.Command, arg string) error {
+	c, err := q.remote.Client()
+	if err != nil {
+		return err
+	}
+	h, err := q.resolve(cmd.Context(), c, arg)
+	if err != nil {
+		return err
+	}
+	if !q.allChannels || h.der == nil {
+		return q.show(cmd, c, h)
+	}
+	return onAllChannels(&q.remote, c, func(c *client.Client) error { return q.show(cmd, c, history{der: h.der}) })
+}
+
+// resolve starts a history with the certificate or the device that arg names.
+func (q *historyQuery) resolve(ctx context.Context, c *client.Client, arg string) (h history, err error) {
 	switch names := (&cli.Resolver{Client: c}); {
-	case org != "":
-		return names.BySerial(ctx, org, arg)
+	case q.org != "":
+		h.device, err = names.BySerial(ctx, q.org, arg)
 	case cli.IsDeviceName(arg):
-		return names.Device(ctx, arg)
-	}
-	if _, err := os.Stat(arg); err != nil {
-		return nil, input.Usage(fmt.Errorf("%w; name a device as ORG/SERIAL", err))
-	}
-	der, err := input.ReadCertificate(arg)
-	if err != nil {
-		return nil, err
-	}
-	cert, err := profile.Read(der)
-	if err != nil {
-		return nil, err
-	}
-	if cert.Issued() { // An operator certificate may have a different key from its device.
-		f, err := c.Find(ctx, der)
-		if err == nil && f.Profile == ledger.OperatorProfile {
-			if f.Effects.Device == nil {
-				return nil, input.Usage(fmt.Errorf("%s is not for a device; use quorate explain", arg))
-			}
-			return c.History(ctx, *f.Effects.Device, f.LogIndex)
+		h.device, err = names.Device(ctx, arg)
+	default:
+		if _, err := os.Stat(arg); err != nil {
+			return h, input.Usage(fmt.Errorf("%w; name a device as ORG/SERIAL", err))
 		}
+		h.der, err = input.ReadCertificate(arg)
+		return h, err
 	}
-	history, err := cli.HistoryOfCertificate(ctx, c, der)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", arg, err)
+	if err == nil && !h.device.Foreign() {
+		h.der = cli.CertificateAt(h.device, cli.CurrentCertificate(h.device, time.Now()))
 	}
-	return history, nil
+	return h, err
 }
 
-// A shownHistory is a verified history whose JSON form is the node's response.
-type shownHistory struct{ verified *client.VerifiedHistory }
-
-func (h shownHistory) MarshalJSON() ([]byte, error) { return json.Marshal(h.verified.History) }
-
-func printHistory(w io.Writer, h shownHistory) error {
-	l := h.verified
-	fmt.Fprintf(w, "device       %s of %s  %s\n", cli.DeviceName(l), l.Names[l.Owner], l.Device)
-	if l.MoreLifecycle || l.MoreCertificates || l.MoreActivations {
-		fmt.Fprintln(w, "             there are earlier events; these are the newest")
+// show completes a history, prints it, and returns the command's result.
+func (q *historyQuery) show(cmd *cobra.Command, c *client.Client, h history) error {
+	if err := h.fetch(cmd.Context(), c); err != nil {
+		return err
 	}
-	for _, e := range merged(l) {
-		fmt.Fprintln(w, historyEvent(l, e))
+	// The command's own result replaces the node's expectation. They differ if time has passed, or if the certificate
+	// does not parse.
+	verdict := h.verdict(time.Now(), q.maxAge)
+	if code, ok := reason.CodeOf(verdict); ok && h.certificate != nil {
+		h.certificate.Expect.Verdict = wire.Verdict{Code: code, Reason: code.String()}
+		h.certificate.Expect.Sentence = reason.Of(code).Sentence
 	}
-	for i, c := range l.History.Certificates {
-		line := fmt.Sprintf("certificate  log index %d: %s as of %s", c.Publication.LogIndex, l.Certificates[i].Status, l.Certificates[i].AsOf.Format(time.RFC3339))
-		if err := valid(l, i); err != nil {
-			line += "; " + err.Error()
+	out := cmd.OutOrStdout()
+	if q.asJSON {
+		if err := q.printJSON(out, c.Name(), h); err != nil {
+			return err
 		}
-		fmt.Fprintln(w, line)
+		out = io.Discard
 	}
-	for _, s := range l.OperatorCertificates {
-		fmt.Fprintf(w, "operator     certificate at log index %d: %s as of %s\n", s.LogIndex, s.Status, s.AsOf.Format(time.RFC3339))
+	printHistory(out, h)
+	if verdict == nil && h.certificate != nil && h.certificate.Published == nil {
+		return cli.NotThere(h.lookup)
 	}
-	fmt.Fprintf(w, "now          %s\n", cli.DescribeCustody(l))
-	return nil
+	return cli.Conclude(out, verdict, false)
 }
 
-// valid returns an error if certificate i is outside its validity period. An expired certificate still has the status
-// good.
-func valid(l *client.VerifiedHistory, i int) error {
-	if l.Foreign() {
+func (q *historyQuery) printJSON(w io.Writer, channel string, h history) error {
+	var out struct {
+		Channel string `json:"channel,omitempty"`
+		*wire.CertificateHistory
+		Device *wire.History `json:"device,omitempty"`
+	}
+	if h.certificate != nil {
+		out.CertificateHistory = h.certificate.CertificateHistory
+	}
+	if h.device != nil {
+		out.Device = h.device.History
+	}
+	if !q.allChannels {
+		return cli.PrintJSON(w, out)
+	}
+	out.Channel = channel
+	return json.NewEncoder(w).Encode(out)
+}
+
+// fetch adds the certificate's history, and that of its device unless h has it already.
+func (h *history) fetch(ctx context.Context, c *client.Client) (err error) {
+	if h.der == nil {
 		return nil
 	}
-	return verify.Validity(cli.CertificateAt(l, i), time.Now())
+	if h.certificate, err = c.CertificateHistory(ctx, h.der); err != nil {
+		_, unread := profile.Read(h.der)
+		return cmp.Or(unread, err)
+	}
+	if h.certificate.Published == nil {
+		if err := h.confirmAbsence(ctx, c); err != nil {
+			return err
+		}
+	}
+	addDetails(ctx, c, h.der, h.certificate.Refusals)
+	if p := h.certificate.Published; h.device == nil && p != nil && p.Effects.Device != nil {
+		h.device, err = c.History(ctx, *p.Effects.Device, p.LogIndex)
+	}
+	return err
 }
 
-// merged returns all entries of a history in log order.
-func merged(l *client.VerifiedHistory) []wire.Event {
-	byIndex := map[uint64]wire.Event{}
-	add := func(events []wire.Proved) {
-		for _, e := range events {
-			byIndex[e.LogIndex] = e.Event
-		}
+// confirmAbsence asks all nodes for a certificate that the first reported as not published. If one of them proves the
+// publication, it fetches the history again. The client then prefers that node.
+func (h *history) confirmAbsence(ctx context.Context, c *client.Client) error {
+	results, err := c.Lookup(ctx, [][]byte{h.der}, CheckFresh)
+	if err != nil {
+		return err
 	}
-	add(l.Lifecycle)
-	for _, c := range slices.Concat(l.History.Certificates, l.History.OperatorCertificates) {
-		add([]wire.Proved{c.Publication})
-		add(c.Changes)
+	if h.lookup = results[0]; h.lookup.Found == nil {
+		return nil
 	}
-	for _, c := range l.History.Activations {
-		add(c.Changes)
+	if h.certificate, err = c.CertificateHistory(ctx, h.der); err != nil || h.certificate.Published != nil {
+		return err
 	}
-	var out []wire.Event
-	for _, index := range slices.Sorted(maps.Keys(byIndex)) {
-		out = append(out, byIndex[index])
-	}
-	return out
+	return reason.New(reason.AnswerNotTrusted,
+		"a node reports that the certificate is not published, but it is at log index %d; try again",
+		h.lookup.Found.LogIndex)
 }
 
-func historyEvent(l *client.VerifiedHistory, e wire.Event) string {
-	switch {
-	case e.Lifecycle != nil:
-		at := e.Lifecycle.Time.Format(time.RFC3339)
-		return fmt.Sprintf("%-12s log index %d, %s: %s", e.Lifecycle.Step, e.LogIndex, at, describeStep(l.Names, e.Lifecycle))
-	case e.Publication != nil:
-		p := e.Publication
-		return fmt.Sprintf("published    log index %d, %s, as %s", e.LogIndex, p.Time.Format(time.RFC3339), input.ProfileName(p.Profile))
-	default:
-		return strings.Join(changeLines(e, func(wire.BulkRevocationEffect) bool { return true }), "\n")
+// verdict returns the reason not to rely on the certificate or foreign device. For a certificate that is not
+// published, it only checks that the certificate parses.
+func (h *history) verdict(now time.Time, maxAge time.Duration) error {
+	var stale error
+	if h.device != nil {
+		stale = h.device.Fresh(now, maxAge)
+	}
+	if c := h.certificate; c != nil {
+		if c.Published == nil {
+			_, err := profile.Read(h.der)
+			return err
+		}
+		return cmp.Or(verify.Verdict(c.Published, c.Verified, h.der, now, maxAge), stale)
+	}
+	switch h.device.Certificates[len(h.device.Certificates)-1].Status {
+	case ledger.Good:
+		return stale
+	case ledger.Suspended:
+		return cmp.Or[error](stale, reason.New(reason.SuspendedCert, ""))
+	}
+	return cmp.Or[error](stale, reason.New(reason.RevokedCertificate, ""))
+}
+
+// isSubject reports whether the log entry at index published the certificate that the history is about.
+func (h *history) isSubject(index uint64) bool {
+	return h.certificate != nil && h.certificate.Publication != nil && h.certificate.Publication.LogIndex == index
+}
+
+// addDetails appends the offending value to the sentence of each refused publication.
+func addDetails(ctx context.Context, c *client.Client, der []byte, refusals []wire.Refused) {
+	for i, r := range refusals {
+		if r.Rekey != nil {
+			continue
+		}
+		p := &client.Publisher{Client: c, Profile: r.Profile, Now: time.Now}
+		if ca, err := ledger.ParseHash(r.Issuer); err == nil {
+			p.CA = &ca
+		}
+		if detail := refusal.NewExplainer(p).Detail(ctx, der, r.Code); detail != "" {
+			refusals[i].Sentence += " Detail: " + cli.Printable(detail)
+		}
 	}
 }
 
-// changeLines describes how a log entry changed a status, either directly or by those of its bulk revocations that
-// wanted selects.
-func changeLines(e wire.Event, wanted func(wire.BulkRevocationEffect) bool) (out []string) {
-	for _, x := range e.BulkRevocations {
-		if wanted(x) {
-			out = append(out, fmt.Sprintf("changed      log index %d, %s: %s bulk-revoked by %s, from log index %d, reason %s", e.LogIndex, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
-		}
+// describeAbsence says why a certificate counts as not published.
+func describeAbsence(der []byte, p client.LookupResult) string {
+	if _, err := profile.Read(der); err != nil {
+		return "no: the certificate does not parse, so it cannot be on any log"
 	}
-	if c := e.Change; c != nil {
-		out = append(out, fmt.Sprintf("changed      log index %d, %s: %s by %s, scope %s, reason %s", e.LogIndex, c.Time.Format(time.RFC3339), c.Action, c.By, c.Scope, c.Reason))
+	if p.Unknown() {
+		return "no: " + cli.DescribeAbsence(p)
 	}
-	return out
-}
-
-// describeStep describes a lifecycle event. names maps organisation ids to names. An organisation that is not in it is
-// shown by its id.
-func describeStep(names map[string]string, x *wire.LifecycleEvent) string {
-	name := func(id string) string { return cmp.Or(names[id], id) }
-	out := ""
-	switch x.Step {
-	case "transfer":
-		out = "to " + name(x.Holder)
-	case "activate":
-		out = "by " + name(x.Holder) + ", key proved by " + x.Possession
-		if x.Possession == ledger.PossessionName(ledger.PossessionAttested) {
-			out = "by " + name(x.Holder) + ", which attests that the device proved its key"
-		}
-		if x.Independent {
-			out += ", independent of its vendor"
-		}
-	case "return":
-		out = "to " + name(x.Holder) + ", its owner, by " + x.By
-	case "retire":
-		out = "by " + x.By
-	case "rekey":
-		out = "to key " + x.NewKey + " by " + x.By
-		if x.OldKey && x.By != ledger.BySelf.String() {
-			out += " and the old key"
-		}
-	}
-	if x.Evidence != "" {
-		out += ", evidence " + x.Evidence
-	}
-	return out
+	return "indeterminate: " + cli.DescribeAbsence(p)
 }

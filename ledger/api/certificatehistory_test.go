@@ -55,13 +55,13 @@ func (s *testNode) history(t *testing.T) (published, refused []byte, index uint6
 	return published, refused, index
 }
 
-// TestExplain checks that the explanation is complete, ordered and proved, and is the same by certificate and by log
+// TestCertificateHistory checks that the history is complete, ordered and proved, and is the same by certificate and by log
 // index.
-func TestExplain(t *testing.T) {
+func TestCertificateHistory(t *testing.T) {
 	s := serve(t, 3)
 	published, refused, index := s.history(t)
 	c := s.client(t)
-	e, err := c.Explain(t.Context(), published)
+	e, err := c.CertificateHistory(t.Context(), published)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,11 +77,11 @@ func TestExplain(t *testing.T) {
 		e.Expect.Verdict.Code != reason.RevokedCertificate || len(e.Refusals) != 0 {
 		t.Errorf("%v %s %+v", got, e.Status, e.Expect)
 	}
-	var byIndex wire.Explanation
-	if err := json.Unmarshal(s.get(t, fmt.Sprintf("/v1/main/explain/%d", index)), &byIndex); err != nil || byIndex.Certificate != e.Certificate || len(byIndex.Changes) != 3 {
+	var byIndex wire.CertificateHistory
+	if err := json.Unmarshal(s.get(t, fmt.Sprintf("/v1/main/history/certificate/%d", index)), &byIndex); err != nil || byIndex.Certificate != e.Certificate || len(byIndex.Changes) != 3 {
 		t.Errorf("by entry: %+v %v", byIndex.Certificate, err)
 	}
-	if e, err = c.Explain(t.Context(), refused); err != nil {
+	if e, err = c.CertificateHistory(t.Context(), refused); err != nil {
 		t.Fatal(err)
 	}
 	if len(e.Refusals) != 2 || e.Refusals[0].Code != reason.NameNotOwned || e.Refusals[1].LogIndex <= e.Refusals[0].LogIndex || e.Published != nil ||
@@ -100,9 +100,9 @@ func (h pendingNode) RevocationPending(_ context.Context, index uint64) (time.Ti
 	return ledgertest.Start, index == h.logIndex, nil
 }
 
-// TestExplainPendingRevocation checks that the explanation includes what OCSP reports while a revocation is not yet
+// TestCertificateHistoryPendingRevocation checks that the history includes what OCSP reports while a revocation is not yet
 // final.
-func TestExplainPendingRevocation(t *testing.T) {
+func TestCertificateHistoryPendingRevocation(t *testing.T) {
 	s := serve(t, 2)
 	index := s.published()[1]
 	server := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: pendingNode{s.node, index}, Logger: slog.New(slog.DiscardHandler)}))
@@ -112,7 +112,7 @@ func TestExplainPendingRevocation(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []string{"good", "revoked, certificateHold"} {
-		e, err := c.Explain(t.Context(), s.oracle.Acked[0].DERs[i])
+		e, err := c.CertificateHistory(t.Context(), s.oracle.Acked[0].DERs[i])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,9 +148,9 @@ func TestExpectDependsOnTime(t *testing.T) {
 	}
 }
 
-// TestExplainIsBounded checks that a very long history is returned in pages, so that it neither hides entries nor
+// TestCertificateHistoryIsBounded checks that a very long history is returned in pages, so that it neither hides entries nor
 // stalls the node.
-func TestExplainIsBounded(t *testing.T) {
+func TestCertificateHistoryIsBounded(t *testing.T) {
 	s := serve(t, 1)
 	der, foreign := s.c.Device("ACME-0", "acme-cells.example", 0), s.c.Device("ACME-500", "other-cells.example", 0)
 	nonce, last := uint64(9000), uint64(0)
@@ -169,7 +169,7 @@ func TestExplainIsBounded(t *testing.T) {
 	for range 17 {
 		send([]string{"acme-cells/line"}, ledgertest.Publish(foreign))
 	}
-	e, err := s.client(t).Explain(t.Context(), foreign)
+	e, err := s.client(t).CertificateHistory(t.Context(), foreign)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,71 +188,71 @@ func TestExplainIsBounded(t *testing.T) {
 	line := ledger.Sum(s.c.SPKI("acme-cells/line"))
 	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"},
 		ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: index, Reason: ledger.PrivilegeWithdrawn}))
-	var page wire.Explanation
-	if err := json.Unmarshal(s.get(t, fmt.Sprint("/v1/main/explain/", index)), &page); err != nil {
+	var page wire.CertificateHistory
+	if err := json.Unmarshal(s.get(t, fmt.Sprint("/v1/main/history/certificate/", index)), &page); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(page.Changes); n != 100 || !page.MoreChanges || page.Changes[n-1].LogIndex != last {
 		t.Errorf("%d changes on a page (more: %v)", n, page.MoreChanges)
 	}
-	if e, err = s.client(t).Explain(t.Context(), der); err != nil {
+	if e, err = s.client(t).CertificateHistory(t.Context(), der); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(e.Changes); n != len(flips)+1 || e.MoreChanges || e.Changes[n-1].LogIndex != last {
 		t.Errorf("%d changes (more: %v)", n, e.MoreChanges)
 	}
-	for name, alter := range map[string]func(*wire.Explanation){
-		"empty":           func(e *wire.Explanation) { e.Changes = nil },
-		"the first again": func(e *wire.Explanation) { e.Changes = page.Changes },
-		"altered":         func(e *wire.Explanation) { e.Changes[0].Change.Reason = "keyCompromise" },
+	for name, alter := range map[string]func(*wire.CertificateHistory){
+		"empty":           func(e *wire.CertificateHistory) { e.Changes = nil },
+		"the first again": func(e *wire.CertificateHistory) { e.Changes = page.Changes },
+		"altered":         func(e *wire.CertificateHistory) { e.Changes[0].Change.Reason = "keyCompromise" },
 	} {
-		if _, err := tamperingClient(t, s, func(e *wire.Explanation) {
+		if _, err := tamperingClient(t, s, func(e *wire.CertificateHistory) {
 			if !e.MoreChanges {
 				alter(e)
 			}
-		}).Explain(t.Context(), der); err == nil {
+		}).CertificateHistory(t.Context(), der); err == nil {
 			t.Errorf("the client accepted a last page that is %s", name)
 		}
 	}
 }
 
-// TestExplainRejectsTampering edits explanations, and checks that the client rejects everything that is not proved.
-func TestExplainRejectsTampering(t *testing.T) {
+// TestCertificateHistoryRejectsTampering edits histories, and checks that the client rejects everything that is not proved.
+func TestCertificateHistoryRejectsTampering(t *testing.T) {
 	s := serve(t, 3)
 	published, refused, _ := s.history(t)
 	for _, c := range []struct {
 		name  string
 		der   []byte
-		alter func(*wire.Explanation)
+		alter func(*wire.CertificateHistory)
 		ok    bool
 	}{
-		{"nothing", published, func(*wire.Explanation) {}, true},
-		{"the expectation", published, func(e *wire.Explanation) { e.Expect.OCSP = "good" }, true}, // the client recomputes it
-		{"another certificate", published, func(e *wire.Explanation) { e.Certificate = e.Key }, false},
-		{"another key", published, func(e *wire.Explanation) { e.Key = e.Certificate }, false},
-		{"another owner", published, func(e *wire.Explanation) { e.Publication.Publication.Owner = "00" }, false},
-		{"another evidence", published, func(e *wire.Explanation) { e.Publication.Publication.Evidence = "chain" }, false},
-		{"another name of the owner", published, func(e *wire.Explanation) { e.Grants[0].Organisation.LegalName = "Others" }, false},
-		{"a grant left out", published, func(e *wire.Explanation) { e.Grants = e.Grants[1:] }, false},
-		{"another entry as a grant", published, func(e *wire.Explanation) { e.Grants[0] = e.Changes[0] }, false},
-		{"the last change left out", published, func(e *wire.Explanation) { e.Changes = e.Changes[:2] }, false},
-		{"all changes left out", published, func(e *wire.Explanation) { e.Changes = nil }, false},
-		{"changes out of order", published, func(e *wire.Explanation) { slices.Reverse(e.Changes) }, false},
-		{"a change twice", published, func(e *wire.Explanation) { e.Changes[1] = e.Changes[0] }, false},
-		{"another reason", published, func(e *wire.Explanation) { e.Changes[2].Change.Reason = "keyCompromise" }, false},
-		{"the receipt of another entry", published, func(e *wire.Explanation) { e.Changes[1].Receipt = e.Changes[0].Receipt }, false},
-		{"another status", published, func(e *wire.Explanation) { e.Status = "good" }, false},
-		{"no status proof", published, func(e *wire.Explanation) { e.StatusProof = "" }, false},
-		{"not published, yet changed", published, func(e *wire.Explanation) { e.Publication = nil }, false},
-		{"refused", refused, func(*wire.Explanation) {}, true},
-		{"the sentence", refused, func(e *wire.Explanation) { e.Refusals[0].Sentence = "Pay us." }, true}, // the client recomputes it
-		{"refused for another reason", refused, func(e *wire.Explanation) { e.Refusals[0].Code = reason.KeyBlocklisted }, false},
-		{"refused as another profile", refused, func(e *wire.Explanation) { e.Refusals[0].Profile = 2 }, false},
-		{"another operation", refused, func(e *wire.Explanation) { e.Refusals[0].Position = 1 }, false},
+		{"nothing", published, func(*wire.CertificateHistory) {}, true},
+		{"the expectation", published, func(e *wire.CertificateHistory) { e.Expect.OCSP = "good" }, true}, // the client recomputes it
+		{"another certificate", published, func(e *wire.CertificateHistory) { e.Certificate = e.Key }, false},
+		{"another key", published, func(e *wire.CertificateHistory) { e.Key = e.Certificate }, false},
+		{"another owner", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Owner = "00" }, false},
+		{"another evidence", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Evidence = "chain" }, false},
+		{"another name of the owner", published, func(e *wire.CertificateHistory) { e.Grants[0].Organisation.LegalName = "Others" }, false},
+		{"a grant left out", published, func(e *wire.CertificateHistory) { e.Grants = e.Grants[1:] }, false},
+		{"another entry as a grant", published, func(e *wire.CertificateHistory) { e.Grants[0] = e.Changes[0] }, false},
+		{"the last change left out", published, func(e *wire.CertificateHistory) { e.Changes = e.Changes[:2] }, false},
+		{"all changes left out", published, func(e *wire.CertificateHistory) { e.Changes = nil }, false},
+		{"changes out of order", published, func(e *wire.CertificateHistory) { slices.Reverse(e.Changes) }, false},
+		{"a change twice", published, func(e *wire.CertificateHistory) { e.Changes[1] = e.Changes[0] }, false},
+		{"another reason", published, func(e *wire.CertificateHistory) { e.Changes[2].Change.Reason = "keyCompromise" }, false},
+		{"the receipt of another entry", published, func(e *wire.CertificateHistory) { e.Changes[1].Receipt = e.Changes[0].Receipt }, false},
+		{"another status", published, func(e *wire.CertificateHistory) { e.Status = "good" }, false},
+		{"no status proof", published, func(e *wire.CertificateHistory) { e.StatusProof = "" }, false},
+		{"not published, yet changed", published, func(e *wire.CertificateHistory) { e.Publication = nil }, false},
+		{"refused", refused, func(*wire.CertificateHistory) {}, true},
+		{"the sentence", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Sentence = "Pay us." }, true}, // the client recomputes it
+		{"refused for another reason", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Code = reason.KeyBlocklisted }, false},
+		{"refused as another profile", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Profile = 2 }, false},
+		{"another operation", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Position = 1 }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cl := tamperingClient(t, s, c.alter)
-			got, err := cl.Explain(t.Context(), c.der)
+			got, err := cl.CertificateHistory(t.Context(), c.der)
 			if (err == nil) != c.ok {
 				t.Fatalf("%v", err)
 			}
@@ -314,13 +314,13 @@ func (l *lifecycleNode) refusedRekeys(many int) (next []byte, tx uint64) {
 	return next, res.LogIndex
 }
 
-// TestExplainRefusedRekeys checks that a refused rekey is found by both its new and its old certificate, and is proved
+// TestCertificateHistoryRefusedRekeys checks that a refused rekey is found by both its new and its old certificate, and is proved
 // by the transaction's digest.
-func TestExplainRefusedRekeys(t *testing.T) {
+func TestCertificateHistoryRefusedRekeys(t *testing.T) {
 	l := newLifecycleNode(t)
 	next, tx := l.refusedRekeys(1)
 	for _, der := range [][]byte{next, l.c.Device("ACME-1", "acme-cells.example", 0)} {
-		e, err := l.client(t).Explain(t.Context(), der)
+		e, err := l.client(t).CertificateHistory(t.Context(), der)
 		if err != nil || len(e.Refusals) != 1 || e.Refusals[0].LogIndex != tx || e.Refusals[0].Code != reason.LifecycleChanged {
 			t.Fatalf("%+v %v", e, err)
 		}
@@ -328,7 +328,7 @@ func TestExplainRefusedRekeys(t *testing.T) {
 			t.Errorf("%+v", e.Refusals[0].Rekey)
 		}
 	}
-	if e, err := l.client(t).Explain(t.Context(), l.c.Device("ACME-2", "acme-cells.example", 0)); err != nil || len(e.Refusals) != 0 {
+	if e, err := l.client(t).CertificateHistory(t.Context(), l.c.Device("ACME-2", "acme-cells.example", 0)); err != nil || len(e.Refusals) != 0 {
 		t.Errorf("another device's: %+v %v", e, err)
 	}
 	for _, c := range []struct {
@@ -344,8 +344,8 @@ func TestExplainRefusedRekeys(t *testing.T) {
 		{"another issuer", func(r *wire.Refused) { r.Issuer = strings.Repeat("1", 64) }, false},
 		{"as a publication", func(r *wire.Refused) { r.Rekey = nil }, false},
 	} {
-		cl := tamperingClient(t, l.testNode, func(e *wire.Explanation) { c.alter(&e.Refusals[0]) })
-		if e, err := cl.Explain(t.Context(), next); (err == nil) != c.ok || c.ok && e.Refusals[0].Rekey.New == e.Refusals[0].Rekey.Old {
+		cl := tamperingClient(t, l.testNode, func(e *wire.CertificateHistory) { c.alter(&e.Refusals[0]) })
+		if e, err := cl.CertificateHistory(t.Context(), next); (err == nil) != c.ok || c.ok && e.Refusals[0].Rekey.New == e.Refusals[0].Rekey.Old {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

@@ -9,43 +9,6 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Explanation collects everything that the log records about a certificate. Each [Proved] entry carries its receipt.
-// The node does not prove that the lists are complete.
-type Explanation struct {
-	Certificate string    `json:"certificate"` // SHA-256 of the DER, hex
-	Key         string    `json:"key"`         // key id, hex; empty when the certificate does not parse
-	AsOf        time.Time `json:"as_of"`       // time of the state that was read
-	Size        uint64    `json:"size"`        // tree size of that state
-
-	Publication *Proved  `json:"publication,omitempty"` // nil if the certificate is not published
-	Grants      []Proved `json:"grants"`                // registrations of the owner, the endorser and the namespaces
-	Course
-	Blocklisted   bool     `json:"blocklisted"` // the key is blocklisted
-	Siblings      []uint64 `json:"siblings"`    // log indexes of the key's other certificates
-	Lifecycle     []Proved `json:"lifecycle"`   // the device's lifecycle events, oldest first
-	MoreLifecycle bool     `json:"more_lifecycle"`
-
-	Refusals     []Refused `json:"refusals"` // rejected attempts to publish it, oldest first
-	MoreRefusals bool      `json:"more_refusals"`
-
-	PendingSince *time.Time  `json:"pending_since,omitempty"` // when this node accepted a revocation that is still pending
-	Expect       Expectation `json:"expect"`
-}
-
-// Course is the status history of a publication or an activation.
-type Course struct {
-	Changes     []Proved `json:"changes"`                // oldest first
-	MoreChanges bool     `json:"more_changes"`           // older changes are omitted; request them from /explain with ?before=
-	Status      string   `json:"status"`                 // good, suspended, revoked; "no status" when not published
-	StatusProof string   `json:"status_proof,omitempty"` // in the format of /status
-}
-
-// Proved is a log entry with its receipt.
-type Proved struct {
-	Event
-	Receipt string `json:"receipt"` // a C2SP tlog-proof
-}
-
 // Expectation describes the results that a relying party should see for a certificate.
 type Expectation struct {
 	Verdict  Verdict `json:"verdict"`  // the result of `quorate status`; accepted means good

@@ -6,7 +6,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -24,7 +23,7 @@ type pendingReader interface {
 	RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error)
 }
 
-func (a *api) explainEntry(w http.ResponseWriter, r *http.Request) error {
+func (a *api) historyByIndex(w http.ResponseWriter, r *http.Request) error {
 	i, err := index(r)
 	if err != nil {
 		return err
@@ -35,7 +34,7 @@ func (a *api) explainEntry(w http.ResponseWriter, r *http.Request) error {
 	}
 	e, err := ledger.ParseEntry(raw)
 	if err != nil {
-		return fmt.Errorf("parsing the entry to explain: %w", err)
+		return fmt.Errorf("parsing entry %d: %w", i, err)
 	}
 	if e.Op != nil {
 		_, args, err := ledger.ParseBody(e.Op.Body)
@@ -43,13 +42,13 @@ func (a *api) explainEntry(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		if p := ledger.PublicationOf(args); p != nil && p.Certificate != nil {
-			return a.explain(w, r, p.Certificate)
+			return a.certificateHistory(w, r, p.Certificate)
 		}
 	}
 	return reason.New(reason.NotAPublication, "entry %d", i)
 }
 
-func (a *api) explainCertificate(w http.ResponseWriter, r *http.Request) error {
+func (a *api) historyByCertificate(w http.ResponseWriter, r *http.Request) error {
 	der, err := body(w, r, ledger.MaxCertificate)
 	if err != nil {
 		return err
@@ -60,10 +59,10 @@ func (a *api) explainCertificate(w http.ResponseWriter, r *http.Request) error {
 	if block, _ := pem.Decode(der); block != nil && der[0] != 0x30 { // PEM would otherwise be reported as not published
 		return reason.New(reason.BadRequest, "the body is PEM; convert it to DER with openssl x509 -outform der")
 	}
-	return a.explain(w, r, der)
+	return a.certificateHistory(w, r, der)
 }
 
-func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error {
+func (a *api) certificateHistory(w http.ResponseWriter, r *http.Request, der []byte) error {
 	before, err := indexBefore(r)
 	if err != nil {
 		return err
@@ -73,8 +72,8 @@ func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error 
 		return err
 	}
 	defer leave()
-	x := explainer{r.Context(), a.cfg.Reader}
-	out, err := x.explain(der, before, a.cfg.Now())
+	x := historyReader{r.Context(), a.cfg.Reader}
+	out, err := x.certificate(der, before, a.cfg.Now())
 	if err != nil {
 		return err
 	}
@@ -86,20 +85,16 @@ func (a *api) explain(w http.ResponseWriter, r *http.Request, der []byte) error 
 	return writeJSON(w, out)
 }
 
-// explainer reads log entries and their proofs for one request.
-type explainer struct {
-	ctx    context.Context
-	reader record.Reader
-}
-
-func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Explanation, error) {
+// certificate returns the history of a DER certificate, with its status changes below the log index before.
+func (x historyReader) certificate(der []byte, before uint64, now time.Time) (*wire.CertificateHistory, error) {
 	h, err := x.reader.Head(x.ctx)
 	if err != nil {
 		return nil, err
 	}
 	sum := ledger.Sum(der)
-	out := &wire.Explanation{Certificate: hex.EncodeToString(sum[:]), AsOf: h.Time, Size: h.Size, Grants: []wire.Proved{}, Siblings: []uint64{}, Lifecycle: []wire.Proved{},
-		Refusals: []wire.Refused{}, Course: wire.Course{Changes: []wire.Proved{}, Status: ledger.NoStatus.String()}}
+	out := &wire.CertificateHistory{Certificate: hex.EncodeToString(sum[:]), AsOf: h.Time, Size: h.Size,
+		Grants: []wire.Proved{}, Refusals: []wire.Refused{},
+		Course: wire.Course{Changes: []wire.Proved{}, Status: ledger.NoStatus.String()}}
 	var info *record.CertificateInfo
 	cert, parseErr := profile.Read(der)
 	if parseErr == nil { // an unparsable certificate is never published, but may have rejections
@@ -132,9 +127,9 @@ func (x explainer) explain(der []byte, before uint64, now time.Time) (*wire.Expl
 	return out, nil
 }
 
-// find looks a certificate up, and adds the details of its key and device to out. It returns nil if the certificate is
-// not published.
-func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum ledger.Hash) (info *record.CertificateInfo, err error) {
+// find looks a certificate up, and adds the details of its key to out. It returns nil if the certificate is not
+// published.
+func (x historyReader) find(out *wire.CertificateHistory, cert *profile.Certificate, sum ledger.Hash) (info *record.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
 	get := record.GetterOf(x.ctx, x.reader)
@@ -154,49 +149,16 @@ func (x explainer) find(out *wire.Explanation, cert *profile.Certificate, sum le
 		return nil, err
 	}
 	out.Blocklisted = out.Blocklisted || k.Blocklisted
-	if out.Lifecycle, out.MoreLifecycle, err = x.lifecycle(k.Device); err != nil {
-		return nil, err
-	}
 	for i, c := range k.Certificates {
 		if c.DER == sum {
-			info = &k.Certificates[i]
-		} else {
-			out.Siblings = append(out.Siblings, c.LogIndex)
+			return &k.Certificates[i], nil
 		}
 	}
-	return info, nil
-}
-
-// bulkRevocations returns the bulk revocations of the target with the given id.
-func (x explainer) bulkRevocations(target []byte) ([]record.BulkRevocation, error) {
-	return record.BulkRevocationsOf(target, record.GetterOf(x.ctx, x.reader).Into)
-}
-
-// bulkRevokedBy returns the log indexes of the bulk revocations that cover a publication.
-func (x explainer) bulkRevokedBy(p *wire.Publication, index uint64) (out []uint64, err error) {
-	for _, id := range []string{p.Endorser, p.Owner, p.ServiceKey, p.Batch} {
-		if id == "" {
-			continue
-		}
-		target, err := hex.DecodeString(id)
-		if err != nil {
-			return nil, err
-		}
-		revocations, err := x.bulkRevocations(target)
-		if err != nil {
-			return nil, err
-		}
-		for _, c := range revocations {
-			if c.Covers(index) && !slices.Contains(out, c.LogIndex) {
-				out = append(out, c.LogIndex)
-			}
-		}
-	}
-	return out, nil
+	return nil, nil
 }
 
 // published adds a publication, its registrations and its status history to out.
-func (x explainer) published(out *wire.Explanation, info *record.CertificateInfo, before uint64) error {
+func (x historyReader) published(out *wire.CertificateHistory, info *record.CertificateInfo, before uint64) error {
 	p, err := x.prove(info.LogIndex)
 	if err != nil {
 		return err
@@ -212,85 +174,8 @@ func (x explainer) published(out *wire.Explanation, info *record.CertificateInfo
 	return err
 }
 
-// statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
-// publication, the changes include the bulk revocations that cover it.
-func (x explainer) statusHistory(index, before uint64, most int, pub *wire.Publication) (out wire.Course, err error) {
-	after := record.ChangeKey(index, before)
-	indexes, more, err := x.newest(record.KindChange, after[:8], after, most, func(key []byte) (uint64, error) {
-		_, change, err := record.ParseChangeKey(key)
-		return change, err
-	})
-	if err != nil {
-		return out, err
-	}
-	if pub != nil {
-		revocations, err := x.bulkRevokedBy(pub, index)
-		if err != nil {
-			return out, err
-		}
-		indexes = append(indexes, slices.DeleteFunc(revocations, func(at uint64) bool { return at >= before })...)
-		slices.Sort(indexes)
-		if extra := len(indexes) - most; extra > 0 {
-			indexes, more = indexes[extra:], true
-		}
-	}
-	out.MoreChanges = more
-	if out.Changes, err = x.proveAll(indexes); err != nil {
-		return out, err
-	}
-	s, err := x.reader.Status(x.ctx, index)
-	out.Status, out.StatusProof = s.Status.String(), string(s.Proof)
-	return out, err
-}
-
-// lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.
-func (x explainer) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error) {
-	indexes, more, err := x.newest(record.KindLifecycle, device[:], nil, maxChanges, func(key []byte) (uint64, error) {
-		_, index, err := record.ParseLifecycleKey(key)
-		return index, err
-	})
-	if err != nil {
-		return nil, false, err
-	}
-	out, err := x.proveAll(indexes)
-	return out, more, err
-}
-
-// newest reads up to most log indexes from records that sort newest first. It returns them oldest first, and reports
-// whether there are more.
-func (x explainer) newest(kind record.Kind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (indexes []uint64, more bool, err error) {
-	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
-		if err != nil {
-			return nil, false, err
-		}
-		index, err := parse(rec.Key)
-		if err != nil {
-			return nil, false, err
-		}
-		if len(indexes) == most {
-			more = true
-			break
-		}
-		indexes = append(indexes, index)
-	}
-	slices.Reverse(indexes)
-	return indexes, more, nil
-}
-
-func (x explainer) proveAll(indexes []uint64) ([]wire.Proved, error) {
-	out := []wire.Proved{}
-	for _, index := range indexes {
-		p, err := x.prove(index)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, p)
-	}
-	return out, nil
-}
-
 // grants adds the entries that registered a publication's owner, line key or CA, and namespaces to out.
-func (x explainer) grants(out *wire.Explanation, p *wire.Publication) error {
+func (x historyReader) grants(out *wire.CertificateHistory, p *wire.Publication) error {
 	var org record.Org
 	var key record.RegisteredKey
 	var ca record.CA
@@ -339,17 +224,4 @@ func (x explainer) grants(out *wire.Explanation, p *wire.Publication) error {
 		}
 	}
 	return nil
-}
-
-func (x explainer) prove(index uint64) (wire.Proved, error) {
-	entry, err := x.reader.Entry(x.ctx, index)
-	if err != nil {
-		return wire.Proved{}, err
-	}
-	event, err := wire.Describe(index, entry)
-	if err != nil {
-		return wire.Proved{}, err
-	}
-	receipt, err := x.reader.Receipt(x.ctx, index)
-	return wire.Proved{Event: event, Receipt: string(receipt)}, err
 }

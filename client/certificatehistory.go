@@ -16,29 +16,33 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// Explained is an explanation whose publication, registrations, status changes, rejections and status are verified. The
-// client cannot verify that the lists are complete, except that they include the change that the status proof names.
-type Explained struct {
-	*wire.Explanation
+// VerifiedCertificateHistory is a certificate's history whose publication, registrations, status changes, rejections
+// and status are verified. The client cannot verify that the lists are complete, except that they include the change
+// that the status proof names.
+type VerifiedCertificateHistory struct {
+	*wire.CertificateHistory
 	Published *verify.Published      // nil if the node reports that it is not published
 	Verified  *verify.VerifiedStatus // the publication's status
 }
 
-// Explain fetches and verifies everything that the log records about a DER certificate.
-func (c *Client) Explain(ctx context.Context, der []byte) (*Explained, error) {
-	return withFreshest(c, func(e *Explained) time.Time { return e.AsOf }, func() (*Explained, error) { return c.explain(ctx, der) })
+// CertificateHistory fetches and verifies what the log records about a DER certificate, including rejected attempts
+// to publish it. [Client.History] returns the history of its device.
+func (c *Client) CertificateHistory(ctx context.Context, der []byte) (*VerifiedCertificateHistory, error) {
+	return withFreshest(c, func(e *VerifiedCertificateHistory) time.Time { return e.AsOf },
+		func() (*VerifiedCertificateHistory, error) { return c.certificateHistory(ctx, der) })
 }
 
-func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/explain"), "application/pkix-cert", der)
+func (c *Client) certificateHistory(ctx context.Context, der []byte) (*VerifiedCertificateHistory, error) {
+	raw, err := c.do(ctx, http.MethodPost, c.v1("/history/certificate"), "application/pkix-cert", der)
 	if err != nil {
 		return nil, translate(err)
 	}
-	reported := &wire.Explanation{}
+	reported := &wire.CertificateHistory{}
 	if err := json.Unmarshal(raw, reported); err != nil {
-		return nil, untrusted("the explanation: %v", err)
+		return nil, untrusted("the history: %v", err)
 	}
-	p := explanation{prover: prover{tlog.CachingVerifier(c.Following(ctx))}, der: der, out: &Explained{Explanation: reported}}
+	p := certificateVerifier{prover: prover{tlog.CachingVerifier(c.Following(ctx))}, der: der,
+		out: &VerifiedCertificateHistory{CertificateHistory: reported}}
 	if err := p.prove(); err != nil {
 		return nil, err
 	}
@@ -50,14 +54,14 @@ func (c *Client) explain(ctx context.Context, der []byte) (*Explained, error) {
 
 // earlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after maxListing
 // bytes, and then leaves MoreChanges set.
-func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
+func (c *Client) earlierChanges(ctx context.Context, p *certificateVerifier) error {
 	out := p.out
 	for size := 0; out.MoreChanges && size <= c.maxListing; {
 		if len(out.Changes) == 0 {
 			return untrusted("the node reports more changes but lists none")
 		}
 		pub, before := out.Publication, out.Changes[0].LogIndex
-		raw, err := c.do(ctx, http.MethodGet, c.v1("/explain/%d?before=%d", pub.LogIndex, before), "", nil)
+		raw, err := c.do(ctx, http.MethodGet, c.v1("/history/certificate/%d?before=%d", pub.LogIndex, before), "", nil)
 		if err != nil {
 			return translate(err)
 		}
@@ -78,15 +82,15 @@ func (c *Client) earlierChanges(ctx context.Context, p *explanation) error {
 	return nil
 }
 
-// explanation verifies a node's explanation against its proofs.
-type explanation struct {
+// certificateVerifier verifies a certificate's history against its proofs.
+type certificateVerifier struct {
 	prover
 	der  []byte
-	out  *Explained
+	out  *VerifiedCertificateHistory
 	cert *profile.Certificate // nil if der does not parse
 }
 
-func (p *explanation) prove() error {
+func (p *certificateVerifier) prove() error {
 	out, sum := p.out, ledger.Sum(p.der)
 	key := ""
 	if cert, err := profile.Read(p.der); err == nil {
@@ -94,7 +98,7 @@ func (p *explanation) prove() error {
 		p.cert, key = cert, hex.EncodeToString(id[:])
 	}
 	if out.Certificate != hex.EncodeToString(sum[:]) || out.Key != key {
-		return untrusted("the explanation is for a different certificate")
+		return untrusted("the history is for a different certificate")
 	}
 	var info *record.CertificateInfo
 	switch {
@@ -105,9 +109,6 @@ func (p *explanation) prove() error {
 		}
 	case len(out.Grants)+len(out.Changes)+len(out.StatusProof) > 0 || out.Status != ledger.NoStatus.String():
 		return untrusted("the node reports a status for an unpublished certificate")
-	}
-	if _, err := p.lifecycle(out.Lifecycle); err != nil {
-		return err
 	}
 	for i := range out.Refusals {
 		if err := p.refusal(&out.Refusals[i]); err != nil {
@@ -124,7 +125,7 @@ func (p *explanation) prove() error {
 	return nil
 }
 
-func (p *explanation) published() (*record.CertificateInfo, error) {
+func (p *certificateVerifier) published() (*record.CertificateInfo, error) {
 	out := p.out
 	if err := p.entry(out.Publication); err != nil {
 		return nil, err
@@ -152,9 +153,9 @@ func (p *explanation) published() (*record.CertificateInfo, error) {
 	return info, nil
 }
 
-// grants checks that the explanation has exactly the registrations that the publication names. Each is one entry, or a
+// grants checks that the history has exactly the registrations that the publication names. Each is one entry, or a
 // proposal with the vote that approved it.
-func (p *explanation) grants(pub *wire.Publication) error {
+func (p *certificateVerifier) grants(pub *wire.Publication) error {
 	missing := map[string]bool{"organisation " + pub.Owner: true}
 	switch {
 	case pub.CA != "":
@@ -219,7 +220,7 @@ func take(missing map[string]bool, kind string, r wire.Registered) bool {
 
 // refusal verifies that a transaction tried to publish or replace the certificate, and was rejected with the reported
 // code.
-func (p *explanation) refusal(r *wire.Refused) error {
+func (p *certificateVerifier) refusal(r *wire.Refused) error {
 	if err := p.entry(&r.Proved); err != nil {
 		return err
 	}
@@ -245,7 +246,7 @@ func (p *explanation) refusal(r *wire.Refused) error {
 
 // refusedBody returns the body of a rejected operation. It rebuilds a publication's body from the certificate, and
 // takes a rekey's body from the node.
-func (p *explanation) refusedBody(r *wire.Refused) ([]byte, error) {
+func (p *certificateVerifier) refusedBody(r *wire.Refused) ([]byte, error) {
 	var ca *ledger.Hash
 	if r.Issuer != "" {
 		id, err := ledger.ParseHash(r.Issuer)
