@@ -18,7 +18,7 @@ var update = flag.Bool("update", false, "rewrite the lists of linked modules")
 
 // supported lists the packages that ARCHITECTURE.md names as the supported Go API.
 var supported = []string{"./verify/...", "./reason", "./ledger", "./client", "./ledger/wire", "./client/follow", "./client/mirror",
-	"./client/sealedvalue"}
+	"./client/sealedvalue", "./client/online", "./ledger/record"}
 
 // goLines runs the go command and returns the lines that it printed. env has further environment variables.
 func goLines(t *testing.T, env []string, args ...string) []string {

@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -10,10 +11,10 @@ import (
 	"testing"
 )
 
-// TestLinks checks that every relative link in a Markdown file leads to a file.
+// TestLinks checks that every relative link in a Markdown file leads to a file, and to one of its headings.
 func TestLinks(t *testing.T) {
 	code := regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
-	link := regexp.MustCompile(`\]\(([^)#\s:]+)(?:#[^)]*)?\)`)
+	link := regexp.MustCompile(`\]\(([^)#\s:]*)(?:#([^)]*))?\)`)
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -28,8 +29,11 @@ func TestLinks(t *testing.T) {
 			return err
 		}
 		for _, m := range link.FindAllStringSubmatch(code.ReplaceAllString(string(text), ""), -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(name), m[1])); err != nil {
+			target := filepath.Join(filepath.Dir(name), cmp.Or(m[1], d.Name()))
+			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s has a broken link to %s", name, m[1])
+			} else if m[2] != "" && !hasAnchor(target, m[2]) {
+				t.Errorf("%s links to %s#%s, which is no heading", name, m[1], m[2])
 			}
 		}
 		return nil
@@ -37,6 +41,18 @@ func TestLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// hasAnchor reports whether GitHub gives an anchor to one of a page's headings.
+func hasAnchor(page, anchor string) bool {
+	text, _ := os.ReadFile(page) // A directory has no headings.
+	punctuation := regexp.MustCompile(`^#+ |[^\pL\pN _-]`)
+	for line := range strings.Lines(strings.ToLower(string(text))) {
+		if line[0] == '#' && strings.ReplaceAll(punctuation.ReplaceAllString(line, ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
 }
 
 // TestProgram checks that the example program in docs/guides/gateway/relying-party.md compiles.

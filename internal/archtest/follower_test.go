@@ -2,10 +2,7 @@ package archtest
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"path/filepath"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -16,26 +13,21 @@ import (
 func TestOneFollower(t *testing.T) {
 	allowed := []string{"client/follow", "client", "ledger/api"} // the loop, its requests, and their server
 	found := 0
-	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
-			return err
+	for _, s := range sources(t) {
+		if s.isTest() {
+			continue
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
-		}
-		for node := range ast.Preorder(file) {
+		for node := range ast.Preorder(s.syntax) {
 			if !readsFeed(node) {
 				continue
 			}
-			if found++; !slices.Contains(allowed, filepath.ToSlash(filepath.Dir(name))) {
-				t.Errorf("%s reads the change feed; use client/follow or client/mirror", name)
+			if found++; !slices.Contains(allowed, path.Dir(s.name)) {
+				t.Errorf("%s reads the change feed; use client/follow or client/mirror", s.name)
 			}
 		}
-		return nil
-	})
-	if err != nil || found == 0 {
-		t.Fatalf("found %d readers of the change feed: %v", found, err)
+	}
+	if found == 0 {
+		t.Error("found no reader of the change feed")
 	}
 }
 

@@ -14,8 +14,7 @@ const module = "github.com/quorate-pki/quorate/"
 // The lists below hold patterns: a package path, or a path followed by "/..." for a package and all packages below it.
 // Paths in this module are relative to its root.
 var (
-	core     = []string{"ledger/...", "ocsp/...", "verify/...", "ca", "ca/profile", "policies/..."}
-	services = []string{"ca/authority/...", "ca/crl/...", "client/responders/...", "console/...", "enroll/...", "gateway/...", "identity/...",
+	services = []string{"client/responders/...", "console/...", "enroll/...", "gateway/...", "identity/...",
 		"scenarios/...", "slicing/...", "programs/operator/..."}
 	// deterministic packages compute verdicts, which must be the same on every member and in every build.
 	deterministic = []string{"ca/profile", "ledger", "ledger/state", "ledger/commit", "policies"}
@@ -28,7 +27,7 @@ const (
 	transitive = true  // the rule covers everything that the package links
 )
 
-// importRules say what packages must not import. They do not apply to test files, nor to helper packages whose name
+// importRules say what packages must not import, although the floors allow it. They do not apply to test files, nor to helper packages whose name
 // ends in "test" unless a rule names one. A new package needs no entry.
 var importRules = []struct {
 	packages, banned []string
@@ -36,7 +35,6 @@ var importRules = []struct {
 	why              string
 }{
 	{services, []string{"ledger/node", "ledger/state"}, direct, "a service reaches the ledger through its client interfaces"},
-	{core, services, transitive, "the core does not depend on services"},
 
 	{deterministic, []string{"crypto/x509"}, transitive, "what it accepts changes between Go releases"},
 	{deterministic, []string{"encoding/asn1"}, direct, "what it accepts changes between Go releases"},
@@ -53,12 +51,10 @@ var importRules = []struct {
 
 	{[]string{"daemon"}, []string{"daemon/store", "ledger/node", "github.com/cockroachdb/pebble/...", "github.com/spf13/cobra"},
 		transitive, "every daemon links the frame"},
-	{[]string{"slicing/..."}, []string{"gateway/..."}, transitive, "the slice gate and the gateway are separate programs"},
 
 	{[]string{"client"}, []string{"ledger/api", "github.com/go-chi/chi/..."}, transitive, "a client links no server"},
 	{[]string{"programs/cli"}, []string{"programs/member", "ledger/state", "github.com/cockroachdb/pebble/..."}, transitive,
 		"every program links the command frame"},
-	{[]string{"slicing/..."}, []string{"gateway/..."}, transitive, "both build on client/mirror"},
 	{[]string{"cmd/quorate-gateway"}, []string{"ledger/node", "ledger/state", "daemon/store"}, transitive, "an exposed machine runs little code"},
 	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "programs/operator"}, transitive,
 		"the machine with a member's keys runs no operator's service"},

@@ -2,15 +2,12 @@ package archtest
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// ownServers lists the files and directories that may start an HTTP server. Everything else uses daemon, and
+// ownServers lists the directories that may start an HTTP server. Everything else uses package daemon, and
 // thereby gets its timeouts, its limits and the client's real address.
 var ownServers = map[string]string{
 	"daemon":            "it is the frame",
@@ -21,29 +18,15 @@ var ownServers = map[string]string{
 // TestNoOwnServers fails if a package creates an http.Server, or calls a function that creates one.
 func TestNoOwnServers(t *testing.T) {
 	found := map[string]bool{}
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
+	for _, s := range sources(t) {
+		if s.isTest() || strings.Contains(s.name, "testdata/") || !startsServer(s.syntax) {
+			continue
 		}
-		// Helper packages whose name ends in "test" are not part of a product.
-		if name := d.Name(); d.IsDir() && path != "." && (name == "testdata" || name[0] == '.' || strings.HasSuffix(name, "test")) {
-			return filepath.SkipDir
+		dir := filepath.Dir(s.name)
+		found[dir] = true
+		if ownServers[dir] == "" {
+			t.Errorf("%s starts an HTTP server by itself; use package daemon", s.name)
 		}
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return nil
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil || !startsServer(file) {
-			return err
-		}
-		found[path], found[filepath.Dir(path)] = true, true
-		if ownServers[path] == "" && ownServers[filepath.Dir(path)] == "" {
-			t.Errorf("%s starts an HTTP server by itself; use daemon", path)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 	for path := range ownServers {
 		if !found[path] {
