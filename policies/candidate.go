@@ -2,7 +2,6 @@ package policies
 
 import (
 	"math"
-	"slices"
 	"strings"
 
 	"go.starlark.net/starlark"
@@ -11,15 +10,13 @@ import (
 )
 
 // Facts returns the names of the facts that rules can read, as docs/guides/member/rules.md lists them. Adding one
-// changes the protocol. No fact has the name of a Starlark method, so attribute access can never yield a method value.
+// changes the protocol.
 func Facts() []string {
 	return strings.Fields(`
 		kind time profile organisation organisation_id roles endorser namespaces name_evidence
 		possession protection subject serial device_serial dns_names instance hardware_type nf_types
 		key_kind key_bits signature not_before not_after never_expires key_usage extended_key_usage extensions`)
 }
-
-func fact(name string) bool { return slices.Contains(Facts(), name) }
 
 // factOf returns the named fact as a Starlark value, or nil if there is no such fact.
 func factOf(c *ledger.Candidate, name string) starlark.Value {

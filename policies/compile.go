@@ -2,20 +2,15 @@ package policies
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"unicode/utf8"
 
 	"go.starlark.net/starlark"
-	"go.starlark.net/syntax"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
-
-// entry is the function that every rule defines.
-const entry = "admit"
 
 // Program is a compiled rule. It is immutable and safe for concurrent use.
 type Program struct {
@@ -35,12 +30,26 @@ func Compile(text string) (*Program, error) {
 		return nil, reason.New(reason.RuleNotCompiled, "the rule has %d bytes; it must have 1 to %d", len(text),
 			MaxText)
 	}
-	c := newChecker()
-	rule, err := contract.LoadRule(text, c.file)
+	rule, err := contract.LoadRule(text, Facts())
 	if err != nil {
-		return nil, err
+		v := failed(err)
+		return nil, reason.New(v.Code, "%s", v.Text)
 	}
-	return &Program{rule: rule, title: c.title}, nil
+	title, _, _ := strings.Cut(strings.TrimSpace(rule.Doc()), "\n")
+	if visible(title) != title {
+		return nil, reason.New(reason.RuleNotCompiled, "the title %+.80q has an invisible character", title)
+	}
+	return &Program{rule: rule, title: title}, nil
+}
+
+// visible replaces hidden characters and invalid UTF-8 with U+FFFD. A rule can produce both, for example with escapes.
+func visible(s string) string {
+	return strings.Map(func(r rune) rune {
+		if hidden(r) {
+			return utf8.RuneError
+		}
+		return r
+	}, s)
 }
 
 // hidden reports whether a character could hide or reorder the text around it in a rule's message. The characters are
@@ -60,10 +69,6 @@ func hidden(r rune) bool {
 	return false
 }
 
-func at(pos syntax.Position, format string, args ...any) *reason.Error {
-	return reason.New(reason.RuleNotCompiled, "line %d: %s", pos.Line, fmt.Sprintf(format, args...))
-}
-
 // Evaluate implements ledger.Rule. If the rule fails at run time, the certificate is rejected.
 func (p *Program) Evaluate(c *ledger.Candidate) ledger.RuleVerdict {
 	v, _ := p.Measure(c)
@@ -75,7 +80,7 @@ type Cost = contract.Cost
 
 // Measure is like Evaluate, but also returns the cost.
 func (p *Program) Measure(c *ledger.Candidate) (ledger.RuleVerdict, Cost) {
-	v, cost, err := p.rule.Call(entry, workLimit(c), func(name string) starlark.Value { return factOf(c, name) })
+	v, cost, err := p.rule.Call(workLimit(c), func(name string) starlark.Value { return factOf(c, name) })
 	if err != nil {
 		return failed(err), cost
 	}
@@ -90,14 +95,16 @@ func verdictOf(v starlark.Value) ledger.RuleVerdict {
 			return ledger.RuleVerdict{Code: reason.Accepted}
 		}
 	case starlark.String:
-		if s := string(v); s != "" && len(s) <= MaxReason && utf8.ValidString(s) && !strings.ContainsFunc(s, hidden) {
+		if s := string(v); s != "" && len(s) <= MaxReason && visible(s) == s {
 			return ledger.RuleVerdict{Code: reason.RuleRefused, Text: s}
 		}
 		return failed(reason.New(reason.RuleResult, "the rule returned an invalid message of %d bytes; it must be 1 to %d bytes of UTF-8 on one line", len(v), MaxReason))
 	}
-	return failed(reason.New(reason.RuleResult, "%s returned %s; True accepts, a string refuses", entry, v.Type()))
+	return failed(reason.New(reason.RuleResult, "%s returned %s; True accepts, a string refuses",
+		contract.RuleEntry, v.Type()))
 }
 
+// failed converts an error of a rule to a verdict whose text is safe to print.
 func failed(err error) ledger.RuleVerdict {
 	code, ok := reason.CodeOf(err)
 	if !ok {
@@ -105,7 +112,7 @@ func failed(err error) ledger.RuleVerdict {
 	}
 	v := ledger.RuleVerdict{Code: code, Text: err.Error()}
 	if e, ok := errors.AsType[*reason.Error](err); ok {
-		v.Text = e.Detail
+		v.Text = visible(e.Detail)
 	}
 	return v
 }

@@ -38,7 +38,7 @@ func compile(t testing.TB, text string) *Program {
 	return p
 }
 
-// expressions returns true expressions that use everything that rules may contain.
+// expressions returns true expressions that use the operators and functions that rules usually need.
 func expressions() []string {
 	return []string{
 		`1 + 2 * 3 == 7 and 7 // 2 == 3 and -7 // 2 == -4 and -7 % 3 == 2 and 7 % -3 == -2 and 1 - 2 == -1`,
@@ -66,6 +66,8 @@ func expressions() []string {
 		`(1 if True else 2) == 1 and (1, 2) == (1, 2) and (1, 2) != (1, 3) and "a" < "b" and 2 >= 2 and not (3 < 2)`,
 		`{"a": ["x", "y"]}["a"][1] == "y"`,
 		`[c.roles, c.roles][1] == ["vendor"] and [1] < [2] and "abc"[0] == "a" and "abc".count("") == 4`,
+		`9223372036854775807 + 1 == 1 << 63 and "%s-%d" % ("a", 1) == "a-1" and "ab" * 2 == "abab"`,
+		`{x: -x for x in range(3)}[2] == -2 and sorted([1, 2], key = lambda x: -x) == [1, 2][::-1]`,
 		`DAY == 24 * 60 * 60 * 1000`,
 	}
 }
@@ -144,60 +146,30 @@ func TestRefusedTexts(t *testing.T) {
 		{"admit of two", "def admit(a, b):\n    return True\n", "with one parameter"},
 		{"admit is not a function", "admit = 1\n", "must define a function admit"},
 		{"syntax", "def admit(c)\n    return True\n", "line 2: got newline"},
-		{"load", "load(\"x\", \"y\")\n" + top, "allowed at the top level"},
-		{"while", body("while True:\n    pass\nreturn True"), "statement is not allowed"},
-		{"for at the top", "for x in [1]:\n    pass\n" + top, "allowed at the top level"},
-		{"call at the top", "print(1)\n" + top, "allowed at the top level"},
+		{"load", "load(\"x\", \"y\")\n" + top, "line 1: a rule cannot load"},
+		{"for at the top", "for x in [1]:\n    pass\n" + top, "not within a function"},
 		{"constant twice", "X = 1\nX = 2\n" + top, "reassign"},
-		{"augmented constant", "X = 1\nX += 2\n" + top, "a constant must be assigned"},
-		{"lambda", body("f = lambda x: x\nreturn True"), "expression is not allowed"},
-		{"function in a function", body("def f():\n    return 1\nreturn True"), "nested functions"},
-		{"recursion", "def f():\n    return f()\n" + top, "defined below"},
-		{"mutual recursion", "def f():\n    return g()\ndef g():\n    return f()\n" + top, "defined below"},
-		{"admit calls itself", body("return admit(c)"), "defined below"},
-		{"function as a value", "def f():\n    return 1\n" + body("x = f\nreturn True"), "cannot be used as a value"},
-		{"builtin as a value", body("x = len\nreturn True"), "len is not defined"},
-		{"method as a value", body("x = c.serial.lower\nreturn True"), "a certificate has no field lower"},
-		{"call of a call", "def f():\n    return 1\n" + body("return f()()"), "only by name"},
-		{"wrong number", "def f(x):\n    return 1\n" + body("return f()"), "f takes 1 arguments, not 0"},
-		{"wrong number for a built-in", body("return len()"), "len cannot be called with 0 arguments"},
-		{"wrong number for a method", body("return c.serial.startswith()"), "startswith cannot be called with 0 arguments"},
-		{"star", body("return max(*[[1]])"), "** arguments are not allowed"},
-		{"keyword", body("return len(x=1)"), "named arguments"},
-		{"default", "def f(x=1):\n    return x\n" + top, "only names"},
-		{"varargs", "def f(*x):\n    return x\n" + top, "only names"},
-		{"float", body("return 1.5 > 1"), "a string or an integer"},
-		{"large number", body("return 9223372036854775808 > 1"), "below 2^63"},
-		{"bytes", body("return b\"x\" == 1"), "a literal must be a string"},
-		{"division", body("return 1 / 2 == 1"), "operator / is not allowed"},
-		{"shift", body("return 1 << 1000 > 1"), "operator << is not allowed"},
-		{"bits", body("return ~1 == 1"), "operator ~ is not allowed"},
-		{"union", body("return {} | {} == 1"), "operator | is not allowed"},
-		{"dict comprehension", body("return {x: x for x in [1]} == 1"), "dict comprehensions"},
-		{"computed key", body("x = 1\nreturn {x: 1} == 1"), "dict keys must be literals"},
-		{"step", body("return [1][::2] == 1"), "cannot have a step"},
-		{"item assignment", body("x = [1]\nx[0] = 2\nreturn True"), "values are immutable"},
-		{"append", body("x = []\nx.append(1)\nreturn True"), "is not used"},
-		{"append as a value", body("x = [].append(1)\nreturn True"), "no method append"},
-		{"format", body("return \"%s\".format(1)"), "line 2: there is no method format"},
-		{"range", body("return [x for x in range(10)] == 1"), "there is no function range"},
-		{"print", body("x = print(1)\nreturn True"), "there is no function print"},
-		{"getattr", body("return getattr(c, \"serial\")"), "there is no function getattr"},
-		{"hidden by a local name", "def f():\n    range = 1\n    return range\n" + body("return [x for x in range] == 1"), "is a built-in name"},
-		{"unknown name", body("return y"), "y is not defined"},
+		{"augmented constant", "X = 1\nX += 2\n" + top, "reassign"},
+		{"float", body("return 1.5 > 1"), "no floats"},
+		{"division", body("return 1 / 2 == 1"), "no floats"},
+		{"getattr", body("return getattr(c, \"serial\")"), "undefined: getattr"},
+		{"hidden by a local name", "def f():\n    dir = 1\n    return dir\n" + body("return dir(c)"), "undefined: dir"},
+		{"unknown name", body("return y"), "undefined: y"},
 		{"unknown fact", body("return c.secret"), "line 2: a certificate has no field secret"},
 		{"letters that look alike", body("с = 1\nreturn True"), "U+0441"}, // Cyrillic
-		{"a name with an accent", body("é = 1\nreturn True"), "a name must have at most"},
-		{"repeated key", "X = {\"a\": 1, (\"a\"): 2}\n" + top, "this key twice"},
+		{"a name with an accent", body("é = 1\nreturn True"), "a name has at most"},
 		{"deep comprehensions", "X = " + strings.Repeat("[", 9) + "1" + strings.Repeat(" for x in []]", 9) + "\n" + top, "nested more than 8"},
-		{"deep", body("return " + strings.Repeat("(", 70) + "1" + strings.Repeat(")", 70)), "nested more than 64"},
+		{"deep", body("return " + strings.Repeat("(", 210) + "1" + strings.Repeat(")", 210)), "nest"},
 		{"very deep", body("return " + strings.Repeat("(", 7000) + "1" + strings.Repeat(")", 7000)), "nest"},
 		{"deep not", body("return " + strings.Repeat("not ", 3900) + "1"), "nest"},
 		{"deep minus", body("return " + strings.Repeat("-", 15000) + "1"), "nest"},
-		{"deep dots", body("return c" + strings.Repeat(".serial", 2200)), "nested more than 64"},
-		{"deep sum", body("return 1" + strings.Repeat("+1", 7900)), "nested more than 64"},
-		{"deep ifs", body(deepIfs(100)), "nest"},
-		{"control character in a string", body(`return "\x07"`), "U+0007"},
+		{"deep dots", body("return c" + strings.Repeat(".serial", 2200)), "nested more than 200"},
+		{"deep sum", body("return 1" + strings.Repeat("+1", 7900)), "nested more than 200"},
+		{"too many branches", manyElifs(500), "nested more than 200"},
+		{"the clock", body("return now()"), "undefined: now"},
+		{"the state", body("return state.get(\"a\")"), "undefined: state"},
+		{"admit of any number", "def admit(*c):\n    return True\n", "with one parameter"},
+		{"control character in the title", `"a\x1b[2K"` + "\n" + top, "invisible character"},
 		{"string of a surrogate", body(`return "\ud800"`), "line 2"},
 	} {
 		_, err := Compile(row.text)
@@ -207,17 +179,13 @@ func TestRefusedTexts(t *testing.T) {
 	}
 }
 
-func deepIfs(n int) string {
-	var b strings.Builder
-	for i := range n {
-		b.WriteString(strings.Repeat(" ", i) + "if True:\n")
-	}
-	return b.String() + strings.Repeat(" ", n) + "return True"
+func manyElifs(n int) string {
+	return body("if False:\n    pass\n" + strings.Repeat("elif False:\n    pass\n", n) + "else:\n    return \"last\"")
 }
 
-// TestManyElifs checks that a chain of elif branches does not count as nesting.
+// TestManyElifs checks that a long chain of elif branches fits within the limit on nesting.
 func TestManyElifs(t *testing.T) {
-	v := compile(t, body("if False:\n    pass\n"+strings.Repeat("elif False:\n    pass\n", 500)+"else:\n    return \"last\"\nreturn True")).Evaluate(cell())
+	v := compile(t, manyElifs(190)).Evaluate(cell())
 	if v.Text != "last" {
 		t.Errorf("%+v", v)
 	}
@@ -244,16 +212,15 @@ func TestFailures(t *testing.T) {
 		{`return {"a": 1}[[1]]`, reason.RuleFailed, "a dict's key must be"},
 		{`return 1 // 0`, reason.RuleFailed, "division by zero"},
 		{`return 1 % 0`, reason.RuleFailed, "modulo by zero"},
-		{`return 9223372036854775807 + 1`, reason.RuleFailed, "beyond 64 bits"},
-		{`return -9223372036854775807 - 2`, reason.RuleFailed, "beyond 64 bits"},
-		{`return 4611686018427387904 * 2`, reason.RuleFailed, "beyond 64 bits"},
-		{`return (-9223372036854775807 - 1) // -1`, reason.RuleFailed, "beyond 64 bits"},
-		{`return -(-9223372036854775807 - 1)`, reason.RuleFailed, "beyond 64 bits"},
-		{`return "a" * 1000000000`, reason.RuleFailed, "a string where a whole number is needed"},
-		{`return [1] * 1000000000`, reason.RuleFailed, "a list where a whole number is needed"},
-		{`return "%s" % "a"`, reason.RuleFailed, "a string where a whole number is needed"},
+		{`return "a" * 1000000000`, reason.RuleSizeLimit, "bytes of strings and lists"},
+		{`return [1] * 1000000000`, reason.RuleSizeLimit, "bytes of strings and lists"},
+		{`return admit(c)`, reason.RuleFailed, "called recursively"},
+		{`return len()`, reason.RuleFailed, "want 1"},
+		{`return "\x07"`, reason.RuleResult, "on one line"},
+		{`fail("a\x1bb")`, reason.RuleFailed, "line 2: a\ufffdb"},
+		{`c.dns_names.clear()`, reason.RuleFailed, "frozen"},
+		{`c.subject["O"] = ""`, reason.RuleFailed, "frozen"},
 		{`return "a" + 1`, reason.RuleFailed, "unknown binary op: string + int"},
-		{"x = [1]\nx += [2]\nreturn True", reason.RuleFailed, "lists are immutable"},
 		{`return "a" < 1`, reason.RuleFailed, "cannot order"},
 		{`return c.serial.serial`, reason.RuleFailed, "string has no attribute serial"},
 		{`return c.keys()`, reason.RuleFailed, "a certificate has no field keys"},
@@ -274,13 +241,34 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// TestUniverseIsReserved checks that a name that a new version of the Starlark library predeclares does not become
-// available to rules.
-func TestUniverseIsReserved(t *testing.T) {
-	c := newChecker()
-	for name := range starlark.Universe {
-		if !c.reserved(name) {
-			t.Errorf("%s is predeclared in Starlark but not reserved in rules: add it to the list with a protocol version", name)
+// TestUniverseIsUnreachable checks that a rule cannot reach the Starlark library's own functions, which are not
+// metered. That includes any that a new version of the library adds.
+func TestUniverseIsUnreachable(t *testing.T) {
+	for name, value := range starlark.Universe {
+		if _, ok := value.(*starlark.Builtin); !ok {
+			continue
+		}
+		p, err := Compile(body("return type(" + name + ")"))
+		if err == nil && p.Evaluate(cell()).Text != "function" {
+			t.Errorf("a rule can call the library's %s", name)
+		}
+	}
+}
+
+// TestNoStateBetweenCertificates tries each place in which a rule could keep a mutable value.
+func TestNoStateBetweenCertificates(t *testing.T) {
+	const closure = "def make():\n    seen = []\n    return lambda c: seen.append(1)\n"
+	for name, text := range map[string]string{
+		"list":          "X = []\n" + body("X.append(1)"),
+		"alias":         "X = []\n" + body("x = X\nx += [1]"),
+		"dict":          "X = {}\n" + body("X[1] = 1"),
+		"nested value":  "X = ({1: [[]]},)\n" + body("X[0][1][0].append(1)"),
+		"bound method":  "add = [].append\n" + body("add(1)"),
+		"default value": "def f(seen = []):\n    seen.append(1)\n" + body("f()"),
+		"closure":       closure + "admit = make()\n",
+	} {
+		if v := compile(t, text).Evaluate(cell()); v.Code != reason.RuleFailed || !strings.Contains(v.Text, "frozen") {
+			t.Errorf("%s: %+v", name, v)
 		}
 	}
 }

@@ -27,8 +27,8 @@ var hostile = []struct {
 	code reason.Code
 }{
 	{"doubling a string", body("s = \"a\"\nfor a in c.dns_names:\n    s += s\nreturn True"), reason.RuleSizeLimit},
-	{"doubling a list", body("s = [1]\nfor a in c.dns_names:\n    s = s + s\nreturn True"), reason.RuleWorkLimit},
-	{"doubling a tuple", body("s = (1,)\nfor a in c.dns_names:\n    s += s\nreturn True"), reason.RuleWorkLimit},
+	{"doubling a list", body("s = [1]\nfor a in c.dns_names:\n    s = s + s\nreturn True"), reason.RuleSizeLimit},
+	{"doubling a tuple", body("s = (1,)\nfor a in c.dns_names:\n    s += s\nreturn True"), reason.RuleSizeLimit},
 	{"doubling without a loop", body("s = \"a\"\n" + strings.Repeat("s += s\n", 1000) + "return True"), reason.RuleSizeLimit},
 	{"squaring a number", body("n = 3\nfor a in c.dns_names:\n    n *= n\nreturn True"), reason.RuleFailed},
 	{"loops in loops", body("n = 0\nfor a in c.dns_names:\n    for b in c.dns_names:\n        for d in c.dns_names:\n            n += 1\nreturn True"), reason.RuleWorkLimit},
@@ -50,8 +50,12 @@ var hostile = []struct {
 	{"all and any", body("for a in c.dns_names:\n    for b in c.dns_names:\n        if not all(c.dns_names):\n            return \"x\"\nreturn True"), reason.RuleWorkLimit},
 	{"prefixes of a tuple", "P = (" + strings.Repeat("\"x\",", 500) + ")\n" + body("s = c.serial\nfor a in c.dns_names:\n    if s.startswith(P):\n        return \"x\"\nreturn True"), reason.RuleWorkLimit},
 	{"entries of a dict", body("for a in c.dns_names:\n    for b in c.dns_names:\n        x = c.subject.items()\nreturn True"), reason.RuleSizeLimit},
+	{"an endless loop", body("while True:\n    pass"), reason.RuleWorkLimit},
+	{"a long range", body("return all(range(1, 1 << 50))"), reason.RuleWorkLimit},
+	{"a list that contains itself", body("x = []\nx.append(x)\nreturn str(x)"), reason.RuleFailed},
+	{"recursion through a value", body("f = lambda g: g(g)\nreturn f(f)"), reason.RuleFailed},
 	{"greatest", body("for a in c.dns_names:\n    x = max(c.dns_names)\nreturn True"), reason.RuleWorkLimit},
-	{"list of lists that share", "X = [" + strings.Repeat("(1,1,1,1,1,1,1,1),", 100) + "]\n" + body("x = X\nfor a in c.dns_names:\n    x = x + X\nreturn True"), reason.RuleWorkLimit},
+	{"list of lists that share", "X = [" + strings.Repeat("(1,1,1,1,1,1,1,1),", 100) + "]\n" + body("x = X\nfor a in c.dns_names:\n    x = x + X\nreturn True"), reason.RuleSizeLimit},
 }
 
 // callTwice returns a rule in which each function calls the previous one twice, for a total of 2^n calls.
@@ -100,9 +104,11 @@ func TestHostileConstants(t *testing.T) {
 		code       reason.Code
 	}{
 		{"doubling a string", double(`"a"`, "X%d = X%[2]d + X%[2]d", 60), reason.RuleSizeLimit},
-		{"doubling a list", double(`[1]`, "X%d = X%[2]d + X%[2]d", 60), reason.RuleWorkLimit},
+		{"doubling a list", double(`[1]`, "X%d = X%[2]d + X%[2]d", 60), reason.RuleSizeLimit},
 		{"tuples of tuples that share, which freezing goes through", double(`("a", "b")`, "X%d = (X%[2]d, X%[2]d)", 60), reason.RuleWorkLimit},
-		{"lists of large tuples, which freezing goes through", double("[("+strings.Repeat("1,", 3000)+")]", "X%d = X%[2]d + X%[2]d", 20), reason.RuleWorkLimit},
+		{"lists of large tuples, which freezing goes through", double("[("+strings.Repeat("1,", 3000)+")]", "X%d = X%[2]d + X%[2]d", 20), reason.RuleSizeLimit},
+		{"an endless loop", "def f():\n    while True:\n        pass\nf()\n" + body("pass"), reason.RuleWorkLimit},
+		{"a closure that holds itself", "def f():\n    g = lambda c: g\n    return g\nadmit = f()", reason.RuleFailed},
 		{"squaring", double(`3`, "X%d = X%[2]d * X%[2]d", 60), reason.RuleFailed},
 		{"loops", "X = [x for x in \"" + strings.Repeat(",", 500) + "\".split(\",\")]\nY = len([1 for a in X for b in X for c in X])\n" + body("return True"), reason.RuleWorkLimit},
 	} {

@@ -22,8 +22,6 @@ const (
 
 	// MaxReason is the maximum length in bytes of a rule's rejection message.
 	MaxReason = 200
-
-	maxNesting = 64 // maximum depth of nested expressions and statements
 )
 
 // workLimit returns the work that a rule may use for a certificate.

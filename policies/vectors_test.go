@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -83,6 +84,7 @@ func corpus() []string {
 		body("return (\n    \"a\"\n    + \"b\"\n) if [\n    1,\n    2,\n][-1] == 2 and not (1, )[0] != 1 else \"c\"; pass"),
 		body("return c.serial.lower().removeprefix(\"0\").removesuffix(\"f\") + str(c.serial.count(\"f\")) + c.serial.split(\"1\")[0]"),
 		body("return c.subject.get(\"O\", \"none\") if c.subject.get(\"OU\") == None and \"O\" in c.subject and c.serial.isdigit() != c.serial.startswith((\"0\", \"f\")) else c.subject[\"O\"]"),
+		body("x = []\nwhile len(x) < 3:\n    x.append(1 << 40 * len(x))\nreturn \"%d\" % max(x, key = lambda n: n)"),
 	}
 }
 
@@ -135,17 +137,23 @@ func sameAsStarlark(t *testing.T, text string, c *ledger.Candidate, v ledger.Rul
 	if v.Code != reason.Accepted && v.Code != reason.RuleRefused {
 		return
 	}
-	if strings.Contains(v.Text, "<certificate>") {
-		return // plain Starlark prints its stand-in differently
+	if strings.Contains(v.Text, "<") {
+		return // plain Starlark prints functions and the certificate's stand-in differently
+	}
+	if regexp.MustCompile(`sum|sha256|unhex|type|elems|bytes|\bb["']|%-?\d`).MatchString(text) {
+		return // the contract language adds these, or defines them differently
 	}
 	if strings.ContainsFunc(text+c.DeviceSerial, func(r rune) bool { return r > 0x7e }) || strings.Contains(text, `\`) {
 		return // upper, lower and isdigit deliberately handle only ASCII
 	}
 	thread := new(starlark.Thread)
 	var answer starlark.Value
-	globals, err := starlark.ExecFileOptions(&syntax.FileOptions{}, thread, "rule", text, plain())
+	globals, err := starlark.ExecFileOptions(&syntax.FileOptions{While: true}, thread, "rule", text, plain())
 	if err == nil {
-		answer, err = starlark.Call(thread, globals[entry], starlark.Tuple{plainCertificate(c)}, nil)
+		answer, err = starlark.Call(thread, globals["admit"], starlark.Tuple{plainCertificate(c)}, nil)
+	}
+	if err != nil && strings.Contains(err.Error(), "duplicate key") {
+		return // in the contract language the last entry applies
 	}
 	if err != nil || verdictOf(answer) != v {
 		t.Fatalf("the engine gives %+v, and plain Starlark %v %v, for\n%s", v, answer, err, text)

@@ -77,7 +77,7 @@ func (s *spy) function(t testing.TB, parameters, body string) (f starlark.Value)
 	t.Helper()
 	source := "def f(" + parameters + "):\n  " + strings.ReplaceAll(body, "; ", "\n  ")
 	m := newMachine(contract.MaxCallWork, maxCallMemory)
-	if err := m.run(func() { f = m.runFile(parse(sourceName, []byte(source)), s.names, maxSyntaxDepth)["f"] }); err != nil {
+	if err := m.run(func() { f = m.runFile(parse(sourceName, []byte(source)), s.names)["f"] }); err != nil {
 		t.Fatalf("%s: %v", body, err)
 	}
 	return f

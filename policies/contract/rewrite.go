@@ -28,7 +28,6 @@ type rewriter struct {
 	cost        cost // of the block being rewritten
 	nodes       int  // rewritten so far
 	depth       int
-	maxDepth    int
 	scopes      int // functions and comprehensions around the current node
 	temporaries int
 	firstUse    map[string]syntax.Position
@@ -46,8 +45,8 @@ func rejectf(pos syntax.Position, format string, args ...any) {
 func (r *rewriter) enter(n syntax.Node) {
 	r.cost.work++
 	r.nodes++
-	if r.depth++; r.depth > r.maxDepth {
-		rejectf(syntax.Start(n), "the code is nested more than %d levels deep", r.maxDepth)
+	if r.depth++; r.depth > maxSyntaxDepth {
+		rejectf(syntax.Start(n), "the code is nested more than %d levels deep", maxSyntaxDepth)
 	}
 }
 
@@ -156,7 +155,7 @@ func (r *rewriter) statement(s syntax.Stmt) []syntax.Stmt {
 		}
 	case *syntax.BranchStmt:
 	default:
-		rejectf(syntax.Start(s), "this statement is not available in contracts")
+		rejectf(syntax.Start(s), "this statement is not available")
 	}
 	return []syntax.Stmt{s}
 }
@@ -174,7 +173,7 @@ func (r *rewriter) function(pos syntax.Position, params []syntax.Expr, body func
 			p.Y = r.expr(p.Y)
 		case *syntax.UnaryExpr:
 			if p.Op == syntax.STARSTAR {
-				rejectf(p.OpPos, "** is not available in contracts; pass a dict")
+				rejectf(p.OpPos, "** is not available; pass a dict")
 			}
 		default:
 			r.expr(p)
@@ -244,7 +243,7 @@ func (r *rewriter) augmented(s *syntax.AssignStmt) (out []syntax.Stmt) {
 
 func operatorName(pos syntax.Position, op syntax.Token) string {
 	if op == syntax.SLASH || op == syntax.SLASH_EQ {
-		rejectf(pos, "contracts have no floats; use // for integer division")
+		rejectf(pos, "there are no floats; use // for integer division")
 	}
 	return "$" + op.String()
 }
@@ -308,7 +307,7 @@ func (r *rewriter) expr(e syntax.Expr) syntax.Expr {
 	case *syntax.CallExpr:
 		r.call(e)
 	default:
-		rejectf(syntax.Start(e), "this expression is not available in contracts")
+		rejectf(syntax.Start(e), "this expression is not available")
 	}
 	return e
 }
@@ -325,7 +324,7 @@ func (r *rewriter) identifier(id *syntax.Ident) {
 func checkLiteral(l *syntax.Literal) {
 	switch v := l.Value.(type) {
 	case float64:
-		rejectf(l.TokenPos, "contracts have no floats; count in cents or another small unit")
+		rejectf(l.TokenPos, "there are no floats; count in cents or another small unit")
 	case *big.Int:
 		if v.BitLen() > contract.MaxIntegerBits {
 			rejectf(l.TokenPos, "an integer has at most %d bits", contract.MaxIntegerBits)
@@ -355,7 +354,7 @@ func (r *rewriter) call(e *syntax.CallExpr) {
 		} else if star, ok := arg.(*syntax.UnaryExpr); ok && star.Op == syntax.STAR {
 			star.X = callOf("$spread", star.OpPos, r.expr(star.X))
 		} else if ok && star.Op == syntax.STARSTAR {
-			rejectf(star.OpPos, "** is not available in contracts; pass a dict")
+			rejectf(star.OpPos, "** is not available; pass a dict")
 		} else {
 			e.Args[i] = r.expr(arg)
 		}

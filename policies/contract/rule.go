@@ -3,6 +3,8 @@ package contract
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -13,20 +15,22 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Rule is a loaded admission rule. It runs like a contract without a ledger, but has fewer functions and only 64-bit
-// integers. It is immutable and safe for concurrent use.
-type Rule struct{ globals starlark.StringDict }
+// A Rule is a loaded admission rule. It is written in the contract language, without the functions that touch the
+// ledger. Its globals are frozen, so it keeps no state between calls and is safe for concurrent use.
+type Rule struct {
+	admit *starlark.Function
+	doc   string
+}
+
+// RuleEntry is the name of the function that every rule defines.
+const RuleEntry = "admit"
 
 // A Cost is the work and the bytes of memory that an evaluation was charged.
 type Cost struct{ Work, Size int }
 
-// maxRuleDepth lets a rule have any chain of elif branches that fits in its text. Package policies limits other
-// nesting.
-const maxRuleDepth = 2000
-
-// LoadRule compiles an admission rule and runs its top level. The function check must reject all syntax that is not
-// part of the rule language, such as assignments to elements. The error is a *reason.Error.
-func LoadRule(text string, check func(*syntax.File) error) (*Rule, error) {
+// LoadRule compiles an admission rule and runs its top level. The fields are the names of a certificate's attributes.
+// The error is a *reason.Error.
+func LoadRule(text string, fields []string) (*Rule, error) {
 	if err := contract.CheckText(text); err != nil {
 		return nil, reason.New(reason.RuleNotCompiled, "%v", err)
 	}
@@ -34,20 +38,54 @@ func LoadRule(text string, check func(*syntax.File) error) (*Rule, error) {
 	m := newMachine(contract.MaxRuleWork, contract.MaxRuleMemory)
 	err := m.run(func() {
 		file := parse(sourceName, []byte(text))
-		rejectError(check(file))
-		r.globals = m.runFile(file, ruleNames(), maxRuleDepth)
+		checkRule(file, fields)
+		r.doc, _ = docstring(file.Stmts)
+		r.admit, _ = m.runFile(file, ruleNames())[RuleEntry].(*starlark.Function)
 	})
 	if err != nil {
 		return nil, ruleError(err, contract.MaxRuleWork)
 	}
+	if f := r.admit; f == nil || f.NumParams() != 1 || f.HasVarargs() || f.NumKwonlyParams() > 0 {
+		return nil, reason.New(reason.RuleNotCompiled,
+			"a rule must define a function %s with one parameter, the certificate", RuleEntry)
+	}
 	return r, nil
 }
 
-// Call calls one of the rule's functions with a certificate. The function facts returns an attribute of the
-// certificate, or nil if there is none. The call may use at most the given work. The error is a *reason.Error.
-func (r *Rule) Call(function string, work int, facts func(name string) starlark.Value) (result starlark.Value, c Cost, err error) {
+// checkRule rejects load statements and misspelt fields. A misspelt field would otherwise be found only after the vote,
+// when it rejects a certificate.
+func checkRule(file *syntax.File, fields []string) {
+	syntax.Walk(file, func(n syntax.Node) bool {
+		switch n := n.(type) {
+		case *syntax.LoadStmt:
+			rejectf(n.Load, "a rule cannot load a library")
+		case *syntax.DotExpr:
+			if name := n.Name.Name; !slices.Contains(fields, name) && !isMethod(name) {
+				rejectf(n.Name.NamePos, "a certificate has no field %s, and no value has such a method", name)
+			}
+		}
+		return true
+	})
+}
+
+// isMethod reports whether any type has a method with this name.
+func isMethod(name string) bool {
+	for _, ofType := range methods {
+		if ofType[name] != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// Doc returns the rule's docstring, or "" if it has none.
+func (r *Rule) Doc() string { return r.doc }
+
+// Call calls the rule with a certificate. The function facts returns a new value for an attribute of the certificate,
+// or nil if there is none. The call may use at most the given work. The error is a *reason.Error.
+func (r *Rule) Call(work int, facts func(name string) starlark.Value) (result starlark.Value, c Cost, err error) {
 	m := newMachine(work, contract.MaxRuleMemory)
-	if err = m.run(func() { result = m.call(r.globals[function], &certificate{facts: facts}) }); err != nil {
+	if err = m.run(func() { result = m.call(r.admit, &certificate{facts: facts}) }); err != nil {
 		err = ruleError(err, work)
 	}
 	return result, Cost{work - max(m.work, 0), contract.MaxRuleMemory - m.memory}, err
@@ -55,9 +93,6 @@ func (r *Rule) Call(function string, work int, facts func(name string) starlark.
 
 // ruleError gives an error of the machine the reason code that it has in a rule. work is the limit that applied.
 func ruleError(err error, work int) *reason.Error {
-	if e, ok := errors.AsType[*reason.Error](err); ok {
-		return e
-	}
 	if err == errInterpreter {
 		return reason.New(reason.RuleFailed, "the interpreter failed")
 	}
@@ -80,14 +115,9 @@ func ruleError(err error, work int) *reason.Error {
 
 // ruleNames returns the names that are predeclared in a rule. All rules share the result, and must not change it.
 var ruleNames = sync.OnceValue(func() starlark.StringDict {
-	functions, language := operators(), languageFunctions()
-	for _, name := range []string{"all", "any", "len", "max", "min", "sorted", "str"} {
-		functions[name] = language[name]
-	}
+	functions := operators()
+	maps.Copy(functions, languageFunctions())
 	functions["within"] = within
-	for _, name := range []string{"$+", "$+=", "$-", "$*", "$//", "$%", "$unary-"} {
-		functions[name] = ruleArithmetic(functions[name])
-	}
 	names := starlark.StringDict{"None": starlark.None, "$none": starlark.None, "True": starlark.True,
 		"False": starlark.False, "DAY": starlark.MakeInt(24 * 60 * 60 * 1000)}
 	for name, f := range functions {
@@ -95,34 +125,6 @@ var ruleNames = sync.OnceValue(func() starlark.StringDict {
 	}
 	return names
 })
-
-// ruleArithmetic restricts an operator to what rules may do: it changes no list, repeats and formats nothing, and
-// returns no integer beyond 64 bits.
-func ruleArithmetic(operator builtinFunc) builtinFunc {
-	return func(m *machine, a arguments) starlark.Value {
-		for i, v := range a.positional {
-			_, isInt := v.(starlark.Int)
-			_, isList := v.(*starlark.List)
-			_, isTuple := v.(starlark.Tuple)
-			switch {
-			case isInt:
-			case a.function != "$+" && a.function != "$+=":
-				m.failf("a %s where a whole number is needed", v.Type())
-			case isList && i == 0 && a.function == "$+=":
-				m.failf("lists are immutable; use x = x + y to create a new one")
-			case isList || isTuple:
-				m.charge(2 * elementWork * starlark.Len(v)) // A list that keeps growing runs out of work, not of memory.
-			}
-		}
-		result := operator(m, a)
-		if i, ok := result.(starlark.Int); ok {
-			if _, ok := i.Int64(); !ok {
-				m.failf("a number beyond 64 bits")
-			}
-		}
-		return result
-	}
-}
 
 // within reports whether a DNS name equals a suffix or is a subdomain of it.
 func within(m *machine, a arguments) starlark.Value {
@@ -167,6 +169,7 @@ func (m *machine) fact(c *certificate, name string) starlark.Value {
 	default:
 		return m.checkInteger(v)
 	}
+	v.Freeze()
 	c.cached.attributes = append(c.cached.attributes, attribute{name, v})
 	return v
 }

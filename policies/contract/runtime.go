@@ -89,7 +89,7 @@ func (r *runtime) load(filename string, source []byte) (*program, error) {
 	err := m.run(func() {
 		file := parse(filename, source)
 		doc, _ := docstring(file.Stmts)
-		globals := m.runFile(file, r.predeclared, maxSyntaxDepth)
+		globals := m.runFile(file, r.predeclared)
 		functions := starlark.StringDict{}
 		for name, f := range d.functions {
 			functions[name] = f
@@ -133,8 +133,8 @@ func parse(filename string, source []byte) *syntax.File {
 //
 // The machine charges only for running. The time to compile is linear in the size of the source, and the ledger charges
 // contract.SourceByteWork for it.
-func (m *machine) runFile(file *syntax.File, predeclared starlark.StringDict, maxDepth int) starlark.StringDict {
-	w := rewriter{maxDepth: maxDepth, firstUse: map[string]syntax.Position{}}
+func (m *machine) runFile(file *syntax.File, predeclared starlark.StringDict) starlark.StringDict {
+	w := rewriter{firstUse: map[string]syntax.Position{}}
 	file.Stmts = w.block(file.Stmts) // The top level runs once, so the size of the source bounds its constant cost.
 
 	// Rejecting an unknown name here keeps out the library's own functions, which are not metered.

@@ -42,7 +42,7 @@ func RunTests(filename string, source, testSource []byte) ([]TestResult, error) 
 	names, m := maps.Clone(r.predeclared), newMachine(contract.MaxQueryWork, maxCallMemory)
 	maps.Copy(names, deployed.globals)
 	m.thread.Load = r.loadLibrary
-	if err := m.run(func() { names = m.runFile(parse(testsName, testSource), names, maxSyntaxDepth) }); err != nil {
+	if err := m.run(func() { names = m.runFile(parse(testsName, testSource), names) }); err != nil {
 		return nil, errors.New(describe(filename, TestFile(filename), err))
 	}
 	var tests []*starlark.Function
