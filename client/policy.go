@@ -2,14 +2,11 @@ package client
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -18,20 +15,20 @@ import (
 // A Membership is the verified state of a channel's members.
 type Membership struct {
 	Set   *ledger.MemberSet
-	Epoch *verify.Epoch       // names Set, and its suspended members
+	Epoch *verify.Epoch       // names Set
 	Chain *ledger.ProvenChain // leads from the client's trust policy to Set
 
 	postQuantum bool // the kind of the client's trust policy
 }
 
-// Policy returns the trust policy for the current members and log, of the same kind as the client's. It does not count
-// the cosignatures of suspended members. expires is in seconds since 1970.
+// Policy returns the trust policy for the current members and log, of the same kind as the client's.
+// expires is in seconds since 1970.
 func (m *Membership) Policy(expires int64) *tlog.Policy {
-	return m.Set.PolicyOfKind(m.postQuantum, m.Epoch.Tree().Log(), expires).Without(m.Set.Suspension(m.Epoch.Suspended))
+	return m.Set.PolicyOfKind(m.postQuantum, m.Epoch.Tree().Log(), expires)
 }
 
-// Membership returns the evidence for renewing a trust policy. It succeeds only if a quorum of the current members, not
-// counting suspended ones, attested to the state within maxAge. Otherwise the error usually has the code reason.Stale
+// Membership returns the evidence for renewing a trust policy. It succeeds only if a quorum of the current members
+// attested to the state within maxAge. Otherwise the error usually has the code reason.Stale
 // or reason.QuorumNotReached.
 //
 // Membership asks all nodes, so that one node cannot hide a change, not even with the keys of former members. After the
@@ -77,7 +74,7 @@ func (c *Client) Membership(ctx context.Context, maxAge, wait time.Duration) (*M
 	return nil, errs[0]
 }
 
-// A checkpoint lacks the new quorum for a moment after a change of members or a suspension.
+// A checkpoint lacks the new quorum for a moment after a change of members.
 const (
 	settleAttempts = 5
 	settlePause    = 300 * time.Millisecond
@@ -130,13 +127,7 @@ func membershipAt(trust *verify.Trust, receipt []byte, now time.Time, maxAge tim
 	if epoch.MemberSet != trust.Policy().Set.Hash {
 		return nil, untrusted("the epoch at entry %d does not name member set %d", epoch.LogIndex, set.Number)
 	}
-	if s := trust.File().Suspended; s != nil && epoch.Height < s.Height {
-		return nil, reason.New(reason.Stale, "height %d is before the suspension at height %d", epoch.Height, s.Height)
-	}
 	m := &Membership{Set: set, Epoch: epoch, Chain: trust.Chain(), postQuantum: trust.File().PostQuantum()}
-	if m.Epoch, err = verify.LastEpoch(m.Policy(0), receipt); err != nil {
-		return nil, fmt.Errorf("without the suspended members: %w", err)
-	}
 	return m, m.Epoch.Fresh(now, maxAge)
 }
 
@@ -163,46 +154,23 @@ func (c *Client) SetPolicy(p *tlog.Policy) error {
 // report. The client needs no policy of its own. The result has no expiry; renew it with [Client.Membership] before
 // storing it.
 //
-// A fingerprint that covers suspended members is found only while they are suspended. If there is no match, the error
-// has the code reason.MemberSetUnknown.
+// If there is no match, the error has the code reason.MemberSetUnknown.
 func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.Hash) (*tlog.Policy, error) {
-	match := func(set *ledger.MemberSet, suspended *ledger.SuspendedMembers) *tlog.Policy {
-		for _, postQuantum := range []bool{false, true} {
-			if p := set.PolicyOfKind(postQuantum, 0, 0).Without(set.Suspension(suspended)); p.Fingerprint() == fingerprint {
-				return p
-			}
-		}
-		return nil
-	}
 	return withFailover(c, func() (*tlog.Policy, error) {
 		links, err := c.memberLinks(ctx, nil)
 		if err != nil {
 			return nil, err
 		}
-		var set *ledger.MemberSet
 		for _, l := range links {
-			if set, err = ledger.ParseMemberSet(l.Document); err != nil {
+			set, err := ledger.ParseMemberSet(l.Document)
+			if err != nil {
 				return nil, untrusted("member set: %v", err)
 			}
-			if p := match(set, nil); p != nil {
-				return p, nil
+			for _, postQuantum := range []bool{false, true} {
+				if p := set.PolicyOfKind(postQuantum, 0, 0); p.Fingerprint() == fingerprint {
+					return p, nil
+				}
 			}
-		}
-		var suspended *ledger.SuspendedMembers
-		for rec, err := range c.Records(ctx, record.KindMemberStatus, nil, nil) {
-			if err != nil {
-				return nil, err
-			}
-			var status ledger.MemberStatus
-			if err := ledger.Decode(rec.Value, &status); err != nil || len(rec.Key) != 8 {
-				return nil, untrusted("malformed status of member %x", rec.Key)
-			}
-			if number := binary.BigEndian.Uint64(rec.Key); set.ByNumber(number) != nil {
-				suspended = suspended.Add(number, &status)
-			}
-		}
-		if p := match(set, suspended); p != nil {
-			return p, nil
 		}
 		return nil, reason.New(reason.MemberSetUnknown, "the nodes report no members of channel %s with the fingerprint %x; ask for the current one",
 			c.cfg.Channel, fingerprint)

@@ -33,7 +33,7 @@ func (c *Client) UsePostQuantum(ctx context.Context) error {
 	}
 	old := base.File()
 	_, log, _ := tlog.LogNumber(old.Origin)
-	return c.SetPolicy(own.Members().PolicyOfKind(true, log, old.Expires).Without(old.Suspended))
+	return c.SetPolicy(own.Members().PolicyOfKind(true, log, old.Expires))
 }
 
 // addHandovers completes a chain for a post-quantum policy. It fetches the handover to each member set after base's.
@@ -42,14 +42,14 @@ func (c *Client) addHandovers(ctx context.Context, base *verify.Trust, way *ledg
 	if err != nil {
 		return err
 	}
-	proofs := ledger.PostQuantumProofs{Handovers: [][]byte{}, Epoch: append([]byte{}, way.Epoch...)}
+	proofs := ledger.PostQuantumProofs{}
 	for number := base.File().Set.Number + 1; number <= signed.Members().Number; number++ {
 		receipt, err := c.ask(ctx, request{method: http.MethodGet, path: c.v1("/handovers/%d", number),
 			check: func(raw []byte) error { _, err := tlog.ParseProof(raw); return err }})
 		if err != nil {
 			return translate(err)
 		}
-		proofs.Handovers = append(proofs.Handovers, receipt)
+		proofs = append(proofs, receipt)
 	}
 	way.Epoch = ledger.Encode(proofs)
 	return nil

@@ -18,7 +18,7 @@ import (
 
 // endlessNode starts a node that always has another record.
 func endlessNode(t *testing.T) string {
-	n, value := 0, hex.EncodeToString(ledger.Encode(record.Misbehaviour{}))
+	n, value := 0, hex.EncodeToString(ledger.Encode(record.CA{}))
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		page := wire.Records{More: true}
 		for range 100 {
@@ -45,8 +45,8 @@ func TestEndlessRecords(t *testing.T) {
 	cl.SetMaxListing(1 << 20)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if found, err := cl.MisbehaviourReports(ctx); len(found) > 0 || err != nil {
-		t.Errorf("%d reports, %v", len(found), err)
+	if found, err := cl.Authorities(ctx); len(found) > 0 || err != nil {
+		t.Errorf("%d CAs, %v", len(found), err)
 	}
 	if cl, err = client.New(client.Config{Nodes: []string{endlessNode(t)}}); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -166,9 +167,9 @@ func (c *Client) fetchTrust(ctx context.Context, base *verify.Trust) (*verify.Tr
 	if way.Links, err = c.memberLinks(ctx, beforeSetOf(base)); err != nil {
 		return nil, err
 	}
-	// The policy's own set needs no proof, but only an epoch shows that a suspension has ended.
+	// The policy's own set needs no proof.
 	postQuantum := base.File().PostQuantum()
-	if len(way.Links) > 1 && !postQuantum || base.File().Suspended != nil {
+	if len(way.Links) > 1 && !postQuantum {
 		if way.Epoch, err = c.get(ctx, c.v1("/epoch")); err != nil {
 			return nil, err
 		}
@@ -300,4 +301,35 @@ func (c *Client) LastMemberNumber(ctx context.Context) (uint64, error) {
 		}
 		return last, err
 	})
+}
+
+// memberSets returns all member sets, newest first. The client trusts the newest, and verifies each earlier one by the
+// hash in its successor.
+func (c *Client) memberSets(ctx context.Context) (out []*ledger.MemberSet, err error) {
+	trust, err := c.followMembers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	links, err := c.memberLinks(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	for i := len(links) - 1; i >= 0; i-- {
+		m, err := ledger.ParseMemberSet(links[i].Document)
+		if err != nil {
+			return nil, untrusted("member set: %v", err)
+		}
+		if len(out) == 0 {
+			if now := ledger.Encode(trust.Members()); !bytes.Equal(now, links[i].Document) {
+				continue // newer than the trusted set
+			}
+		} else if ledger.Sum(links[i].Document) != out[len(out)-1].Previous {
+			return nil, untrusted("member set %d is not the one before %d", m.Number, out[len(out)-1].Number)
+		}
+		out = append(out, m)
+	}
+	if n := len(out); n == 0 || out[n-1].Number != 1 {
+		return nil, untrusted("the reported member sets do not link the first set to the trusted one")
+	}
+	return out, nil
 }

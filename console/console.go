@@ -232,13 +232,7 @@ func (r *request) showRefusal(e *reason.Error) int {
 
 // policy serves the trust policy of the current member set, as this node reports it.
 func (r *request) policy() error {
-	var suspended *ledger.SuspendedMembers
-	for _, m := range r.members.Members {
-		if memberStatus := new(ledger.MemberStatus); r.record(record.KindMemberStatus, uint64Key(m.Number), memberStatus) {
-			suspended = suspended.Add(m.Number, memberStatus)
-		}
-	}
-	p := r.members.PolicyUntil(r.channel.Log, r.now.Add(ledger.PolicyLifetime).Unix()).Without(r.members.Suspension(suspended))
+	p := r.members.PolicyUntil(r.channel.Log, r.now.Add(ledger.PolicyLifetime).Unix())
 	r.media, r.body = "text/plain; charset=utf-8", p.Format()
 	return nil
 }

@@ -255,9 +255,9 @@ func (r *request) operationTitle(kind string, op wire.Registered) cell {
 	}
 	return text(r.T(cmp.Or(map[string]string{
 		"admission-rule": "Change an admission rule", "parameters": "Change the consortium's parameters", "member-set": "Change the members",
-		"member-status": "Suspend or reinstate a member", "bulk-revocation": "Bulk revocation", "channel": "Create or change a channel",
+		"bulk-revocation": "Bulk revocation", "channel": "Create or change a channel",
 		"crash-statement": "Refuse a transaction that crashed the nodes", "release": "End a quarantine", "rework": "Approve a rework batch",
-		"withdraw": "Withdraw a proposal", "source": "Store contract source", "batch": "Batch manifest", "misbehaviour": "Misbehaviour report",
+		"withdraw": "Withdraw a proposal", "source": "Store contract source", "batch": "Batch manifest",
 		"consortium": "Genesis", "transaction": "Transaction", "epoch": "End of a block", "write": "Contract write", "opening": "Start of a new log",
 	}[kind], kind)))
 }

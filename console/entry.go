@@ -59,7 +59,7 @@ func (r *request) entry() error {
 	case e.Publication != nil && e.effects.Device != nil:
 		r.redirect = r.certificatePath(*e.effects.Device, at)
 		return nil
-	case e.Proposal != nil && e.Misbehaviour == nil:
+	case e.Proposal != nil:
 		r.redirect = r.proposalPath(at)
 		return nil
 	}

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
-	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -68,9 +66,6 @@ func (r *request) memberTable(health Health) {
 			if r.head.Time.Sub(last) > lateCosignature || !health.OK && r.now.Sub(last) > lateCosignature {
 				status = "late"
 			}
-		}
-		if memberStatus := new(ledger.MemberStatus); r.record(record.KindMemberStatus, uint64Key(m.Number), memberStatus) && memberStatus.Suspended {
-			status = "suspended"
 		}
 		s.row(text(m.Name).to(r.orgLink(m.Org).Link).noting(r.list(roles)), r.badge(status), age)
 	}

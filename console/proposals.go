@@ -53,7 +53,7 @@ func (r *request) memberName(number uint64) cell {
 			return text(set.ByNumber(number).Name)
 		}
 	}
-	return text(r.T("a misbehaviour report"))
+	return text(strconv.FormatUint(number, 10))
 }
 
 func (r *request) proposals() error {

@@ -120,10 +120,6 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(append(b, 20), Encode(e.BulkRevocations)...) // rare, so the general codec is fast enough
 	}
-	if e.Suspension {
-		pairs++
-		b = append(b, 21, fastcbor.True)
-	}
 	if e.Call != nil {
 		pairs++
 		b = append(append(b, 22), Encode(e.Call)...)

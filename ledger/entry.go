@@ -106,17 +106,13 @@ type Effects struct {
 	ProtocolVersion uint64   `cbor:"13,keyasint"`           // protocol version under which it was validated
 	// Authority is set for a status change, a lifecycle event or the registration of a line key.
 	Authority Authority `cbor:"14,keyasint,omitempty"`
-	// Members lists the numbers of the members that proposed or voted. In a misbehaviour report, it names the accused
-	// member.
+	// Members lists the numbers of the members that proposed or voted.
 	Members  []uint64 `cbor:"15,keyasint,omitempty"`
 	Decision Decision `cbor:"16,keyasint,omitempty"` // set for a deciding vote
 
 	// BulkRevocations is set for a bulk revocation, and for a vote that enacted any. Applying the entry recomputes the
 	// same list.
 	BulkRevocations []BulkRevocationEffect `cbor:"20,keyasint,omitempty"`
-
-	// Suspension is set for a misbehaviour report that is also a proposal to suspend the member. See [Fact.Suspension].
-	Suspension bool `cbor:"21,keyasint,omitempty"`
 
 	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
 	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
@@ -139,40 +135,19 @@ type Run struct {
 
 // An Epoch is the last log entry of a block. It commits to the block's header and to the status of all earlier entries.
 type Epoch struct {
-	Header          SignedHeader      `cbor:"1,keyasint"`
-	First           uint64            `cbor:"2,keyasint"` // log index of the block's first entry
-	StatusRoot      Hash              `cbor:"3,keyasint"` // root of the status chunks for all entries before this one
-	ProtocolVersion uint64            `cbor:"4,keyasint"`
-	MemberSet       Hash              `cbor:"5,keyasint"`
-	Unlogged        []Unlogged        `cbor:"6,keyasint"`           // transactions of the block that have no log entry
-	Keys            *Hash             `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
-	Suspended       *SuspendedMembers `cbor:"8,keyasint,omitempty"` // nil if no member of MemberSet is suspended after this block
+	Header          SignedHeader `cbor:"1,keyasint"`
+	First           uint64       `cbor:"2,keyasint"` // log index of the block's first entry
+	StatusRoot      Hash         `cbor:"3,keyasint"` // root of the status chunks for all entries before this one
+	ProtocolVersion uint64       `cbor:"4,keyasint"`
+	MemberSet       Hash         `cbor:"5,keyasint"`
+	Unlogged        []Unlogged   `cbor:"6,keyasint"`           // transactions of the block that have no log entry
+	Keys            *Hash        `cbor:"7,keyasint,omitempty"` // reserved: key dictionary root
 	// QuorumRevocations is record.Channel.QuorumRevocationsHash after this block. A quorum's bulk revocation can end
 	// an activation's independence without changing a status, so a reader of snapshots needs proof that it knows all of
 	// them.
 	QuorumRevocations *Hash `cbor:"9,keyasint,omitempty"`
 	// Continuations lists the last MaxContinuations points at which entries may have been lost, oldest first.
 	Continuations Continuations `cbor:"10,keyasint,omitempty"`
-}
-
-// SuspendedMembers lists the suspended members of a member set. Every epoch repeats the list, so that a node cannot
-// hide a suspension from a client that renews its trust policy.
-type SuspendedMembers struct {
-	_       struct{} `cbor:",toarray"`
-	Height  uint64   // the block in which the latest of these suspensions took effect
-	Members []uint64 // member numbers, ascending
-}
-
-// Add appends a member if it is suspended, and returns the list. s and st may be nil.
-func (s *SuspendedMembers) Add(member uint64, st *MemberStatus) *SuspendedMembers {
-	if st == nil || !st.Suspended {
-		return s
-	}
-	if s == nil {
-		s = new(SuspendedMembers)
-	}
-	s.Height, s.Members = max(s.Height, st.Height), append(s.Members, member)
-	return s
 }
 
 // Unlogged identifies a transaction that is in a block but has no log entry.
@@ -295,8 +270,6 @@ func (e *Entry) check() error {
 		return fmt.Errorf("too many status runs: %d", len(e.Op.Effects.Runs))
 	case e.Op != nil && len(e.Op.Effects.BulkRevocations) > MaxProposalBodies:
 		return fmt.Errorf("too many bulk revocations: %d", len(e.Op.Effects.BulkRevocations))
-	case e.Epoch != nil && e.Epoch.Suspended != nil && (len(e.Epoch.Suspended.Members) == 0 || len(e.Epoch.Suspended.Members) > MaxMembers):
-		return fmt.Errorf("invalid number of suspended members: %d", len(e.Epoch.Suspended.Members))
 	case e.Epoch != nil && len(e.Epoch.Continuations) > MaxContinuations:
 		return errors.New("too many continuations")
 	case e.Epoch != nil && len(e.Epoch.Unlogged) > MaxUnlogged:

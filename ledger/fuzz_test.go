@@ -217,14 +217,9 @@ func FuzzParseContradiction(f *testing.F) {
 			return
 		}
 		sameBytes(t, e.Encode(), raw)
-		alleged, err := e.Fact()
-		if err != nil {
-			t.Fatalf("the contradiction parses, but states no fact: %v", err)
-		}
 		if fact, refusal := e.Check(channel, []*ledger.MemberSet{c.Set}); refusal == nil {
-			alleged.Member, alleged.Key = fact.Member, fact.Key
-			if *alleged != *fact || fact.Member == 0 {
-				t.Errorf("claims %+v and proves %+v", alleged, fact)
+			if fact.Kind != e.Kind || fact.Member != c.Set.ByName("ca-d").Number {
+				t.Errorf("evidence of %v by ca-d proves %+v", e.Kind, fact)
 			}
 		}
 	})

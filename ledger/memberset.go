@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -187,21 +186,7 @@ func (m *MemberSet) PolicyUntil(log uint64, expires int64) *tlog.Policy {
 // PolicyLifetime is how long a new or renewed trust policy is valid by default.
 const PolicyLifetime = 366 * 24 * time.Hour
 
-// Suspension returns the names of the suspended members, for [tlog.Policy.Without]. It returns nil if s is nil.
-func (m *MemberSet) Suspension(s *SuspendedMembers) *tlog.PolicySuspension {
-	if s == nil {
-		return nil
-	}
-	out := &tlog.PolicySuspension{Height: s.Height}
-	for _, x := range m.Members {
-		if slices.Contains(s.Members, x.Number) {
-			out.Members = append(out.Members, x.Name)
-		}
-	}
-	return out
-}
-
-// Fingerprint returns the fingerprint of this member set's trust policy while no member is suspended.
+// Fingerprint returns the fingerprint of this member set's trust policy.
 func (m *MemberSet) Fingerprint() Hash { return m.PolicyUntil(0, 0).Fingerprint() }
 
 // ByBlockKey returns the member whose block key has the given id, and that key. It returns nil if there is no such

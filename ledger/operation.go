@@ -282,7 +282,6 @@ var operations = map[Op]struct {
 	OpMemberSet:          {newArgs[MemberSetChange], ""},
 	OpChannel:            {newArgs[Channel], ""},
 	OpCA:                 {newArgs[CA], ""},
-	OpMisbehaviour:       {newArgs[Misbehaviour], ""},
 	OpCall:               {newArgs[Call], "call"},
 	OpAppoint:            {newArgs[Appoint], "appoint"},
 	OpImport:             {newArgs[Import], "import"},
@@ -290,7 +289,6 @@ var operations = map[Op]struct {
 	OpCallRight:          {newArgs[CallRightChange], "call-right"},
 	OpDeploy:             {newArgs[Deploy], "deploy"},
 	OpSource:             {newArgs[Source], "source"},
-	OpMemberStatus:       {newArgs[MemberStatusChange], ""},
 	OpCrashStatement:     {newArgs[CrashStatement], ""},
 	OpRelease:            {newArgs[Release], ""},
 }

@@ -36,13 +36,10 @@ func (m *MemberSet) PolicyOfKind(postQuantum bool, log uint64, expires int64) *t
 
 // PostQuantumProofs is what [ProvenChain.Epoch] encodes in a chain for a post-quantum trust policy. Such a policy does
 // not rely on the signatures in the links, because governance keys may be classical.
-type PostQuantumProofs struct {
-	_ struct{} `cbor:",toarray"`
-	// Handovers has one receipt for each link after the first. It proves the first epoch that names the link's member
-	// set, with the ML-DSA cosignatures of the set before.
-	Handovers [][]byte
-	Epoch     []byte // receipt of a later epoch that names the last set; empty unless the policy has suspended members
-}
+//
+// It has one receipt for each link after the first. The receipt proves the first epoch that names the link's member
+// set, with the ML-DSA cosignatures of the set before.
+type PostQuantumProofs [][]byte
 
 type postQuantumKey struct{}
 

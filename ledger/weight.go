@@ -101,8 +101,6 @@ func WeightOf(args any) (weight uint64) {
 		return membersWeight(a.Signatures)
 	case *Channel:
 		return membersWeight(a.Consents)
-	case *Misbehaviour:
-		return twice * 2 // two Ed25519 signatures
 	case *Import:
 		return checkpointWeight(a.Receipt)
 	case *Relay:

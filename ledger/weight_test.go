@@ -41,7 +41,6 @@ func TestWeightCountsEverySignature(t *testing.T) {
 		{ledger.OpOrganisationChange, admins, 2 * 8},
 		{ledger.OpVote, ledger.Vote{Choice: ledger.Approve, Signatures: members}, 9},
 		{ledger.OpPropose, ledger.Propose{Title: "a", Bodies: inner}, 9 + 9},
-		{ledger.OpMisbehaviour, ledger.Misbehaviour{Evidence: []byte{1}}, 4},
 		{ledger.OpImport, ledger.Import{Certificate: []byte{1}, Receipt: note}, 2*2 + 16},
 		{ledger.OpRelay, ledger.Relay{Status: note}, 2*2 + 16},
 		{ledger.OpRelay, ledger.Relay{Members: &ledger.MemberSetLink{Document: []byte{1}, Signatures: members}}, 2 * 9},

@@ -175,18 +175,6 @@ var (
 		"The two signatures are not by the same key of a current or former member.")
 	EvidenceProvesNothing = code(392, "evidence-proves-nothing",
 		"The two signatures do not contradict each other.")
-	EvidenceKnown = code(393, "evidence-known",
-		"This misbehaviour is already reported on the log.")
-	TooManyReports = code(394, "too-many-reports",
-		"The log has reached its limit of misbehaviour reports for this member.")
-	MemberSuspended = code(395, "member-suspended",
-		"The member is suspended. It cannot propose, vote or lead until the others restore it.")
-	TooManySuspended = code(396, "too-many-suspended",
-		"The suspension would leave fewer members than a quorum.")
-	UnknownMember = code(397, "unknown-member",
-		"No current member has this number.")
-	OwnStatus = code(398, "own-status",
-		"A member cannot vote on its own suspension or restoration.")
 )
 
 // Web console (1400-1419).

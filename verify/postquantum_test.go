@@ -175,7 +175,7 @@ func TestPostQuantumFollow(t *testing.T) {
 		return p.Format()
 	}
 	proofs := func(h ...[]byte) []byte {
-		return ledger.Encode(ledger.PostQuantumProofs{Handovers: h, Epoch: []byte{}})
+		return ledger.Encode(ledger.PostQuantumProofs(h))
 	}
 	first, second := handover(1, "ca-a/mldsa", "ca-b/mldsa", "ca-c/mldsa"), handover(2, "ca-a/mldsa-2", "ca-b/mldsa", "ca-c/mldsa")
 	follow := func(p *tlog.Policy, epoch []byte) (*verify.Trust, error) {
@@ -204,19 +204,6 @@ func TestPostQuantumFollow(t *testing.T) {
 			t.Errorf("%s: got %v, want handover-unproved", name, err)
 		}
 	}
-	suspended := policy.Without(&tlog.PolicySuspension{Height: 1, Members: []string{"ca-c"}})
-	if _, err := follow(suspended, proofs(first, second)); reasonOf(err) != reason.HandoverUnproved {
-		t.Errorf("a quorum with a suspended member: got %v, want handover-unproved", err)
-	}
-	// A suspended member counts again only with an epoch that shows it restored.
-	restored := handover(2, "ca-a/mldsa-2", "ca-b/mldsa-2", "ca-c/mldsa")
-	for want, epoch := range map[int][]byte{3: {}, 4: restored} {
-		got, err := follow(policy.Without(&tlog.PolicySuspension{Members: []string{"ca-d"}}),
-			ledger.Encode(ledger.PostQuantumProofs{Handovers: [][]byte{first, second}, Epoch: epoch}))
-		if err != nil || len(got.Policy().Witnesses) != want || !got.Policy().PostQuantum() {
-			t.Errorf("want a post-quantum policy with %d witnesses: %v", want, err)
-		}
-	}
 	if _, err := policy.Verify(c.Cosign(tlog.Checkpoint{Origin: policy.Origin}, 1)); reasonOf(err) != reason.NotPostQuantum {
 		t.Errorf("a classical checkpoint: got %v, want not-post-quantum", err)
 	}
@@ -229,7 +216,7 @@ func TestPostQuantumFollow(t *testing.T) {
 func FuzzPostQuantumProofs(f *testing.F) {
 	c := ledgertest.BootstrapGoverned(5, 4, 0)
 	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set)}, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-d")))}
-	f.Add(ledger.Encode(ledger.PostQuantumProofs{Handovers: [][]byte{c.ProvenChain(links, c.Set).Epoch}, Epoch: []byte{}}))
+	f.Add(ledger.Encode(ledger.PostQuantumProofs{c.ProvenChain(links, c.Set).Epoch}))
 	trust, err := verify.NewTrust(c.Set.PolicyOfKind(true, 0, 0), ledgertest.Start)
 	if err != nil {
 		f.Fatal(err)

@@ -25,10 +25,8 @@ type Epoch struct {
 	Root              ledger.Hash
 	AsOf              time.Time // the checkpoint's time, which Fresh checks; see [tlog.Verified]
 	StatusRoot        ledger.Hash
-	MemberSet         ledger.Hash              // hash of the active member-set document
-	Height            uint64                   // height of the epoch's block
-	Suspended         *ledger.SuspendedMembers // the suspended members; nil if there are none
-	QuorumRevocations *ledger.Hash             // see [ledger.Epoch]
+	MemberSet         ledger.Hash  // hash of the active member-set document
+	QuorumRevocations *ledger.Hash // see [ledger.Epoch]
 
 	position ledger.EpochPosition
 }

@@ -58,70 +58,44 @@ func (t *Trust) Usable(now time.Time) error {
 // still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
 // file's own set. A post-quantum policy needs that proof for every set, with the ML-DSA cosignatures of the set before;
 // see [ledger.PostQuantumProofs].
-//
-// If the policy file leaves out suspended members, their cosignatures count again only once the other members have
-// cosigned an epoch that shows them restored. Follow never leaves out further members; only a new policy does.
 func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
 	next, err := t.FollowValidated(way.Links)
 	if err != nil {
 		return nil, err
 	}
-	everyone, suspended := next.newest, t.file.Suspended
-	next.newest = everyone.Without(suspended)
-	if next.before != nil {
-		next.before = next.before.Without(suspended)
-	}
-	epoch := way.Epoch
 	if t.file.PostQuantum() {
-		if epoch, err = next.checkHandovers(way.Epoch); err != nil {
+		if err := next.checkHandovers(way.Epoch); err != nil {
 			return nil, err
 		}
-		if len(epoch) == 0 {
-			next.epoch = way.Epoch
-			return next, nil
-		}
-	}
-	if len(next.links) == 1 && (suspended == nil || len(epoch) == 0) {
+		next.epoch = way.Epoch
 		return next, nil
 	}
-	if len(epoch) == 0 {
+	if len(next.links) == 1 {
+		return next, nil
+	}
+	if len(way.Epoch) == 0 {
 		return nil, reason.New(reason.MemberSetNotCurrent, "the chain has no epoch to prove that member set %d took effect", next.set.Number)
 	}
-	e, err := LastEpoch(handover{next}, epoch)
+	e, err := LastEpoch(handover{next}, way.Epoch)
 	if err != nil {
 		return nil, reason.New(reason.MemberSetNotCurrent, "invalid epoch for member set %d: %v", next.set.Number, err)
 	}
 	if e.MemberSet != ledger.Sum(next.links[len(next.links)-1].Document) {
 		return nil, reason.New(reason.MemberSetNotCurrent, "the epoch at index %d does not name this chain's member set %d", e.LogIndex, next.set.Number)
 	}
-	if suspended != nil {
-		if e.Height < suspended.Height {
-			return nil, reason.New(reason.Stale, "height %d is before the suspension at height %d", e.Height, suspended.Height)
-		}
-		next.newest = everyone.Without(stillSuspended(suspended, next.set.Suspension(e.Suspended)))
-	}
 	next.epoch = way.Epoch
 	return next, nil
 }
 
-// stillSuspended returns the members of before that are also in now, which may be nil.
-func stillSuspended(before, now *tlog.PolicySuspension) *tlog.PolicySuspension {
-	if now == nil {
-		return nil
-	}
-	restored := func(name string) bool { return !slices.Contains(now.Members, name) }
-	return &tlog.PolicySuspension{Height: before.Height, Members: slices.DeleteFunc(slices.Clone(before.Members), restored)}
-}
-
 // Supersedes reports whether t knows more than old, which must have the same policy file. That is so if t has followed
-// a later member set or seen a member restored. A chain that bypasses old's newest set never supersedes it, because
+// a later member set. A chain that bypasses old's newest set never supersedes it, because
 // former members could have signed that chain.
 func (t *Trust) Supersedes(old *Trust) bool {
 	known := old.newest.Set
 	if known == nil || !slices.ContainsFunc(t.links, func(l ledger.MemberSetLink) bool { return ledger.Sum(l.Document) == known.Hash }) {
 		return false
 	}
-	return t.set.Number > known.Number || len(t.newest.Witnesses) > len(old.newest.Witnesses)
+	return t.set.Number > known.Number
 }
 
 // handover verifies the epoch of a chain. It also accepts the previous member set, because that set cosigns the first
@@ -131,8 +105,7 @@ type handover struct{ t *Trust }
 func (h handover) Verify(note []byte) (*tlog.Verified, error) { return h.t.VerifyHandover(note) }
 
 // FollowValidated is like [Trust.Follow], but does not require proof that the last set took effect. The caller must
-// already know that it did, as an auditor does after validating the log. The result counts the cosignatures of all
-// members, including suspended ones.
+// already know that it did, as an auditor does after validating the log.
 func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	base := t.file
 	if base.Set == nil {
@@ -144,7 +117,7 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 	}
 	postQuantum := base.PostQuantum()
 	log, ok := sets[0].LogOf(base.Origin)
-	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].PolicyOfKind(postQuantum, log, 0).Without(base.Suspended)) {
+	if !ok || sets[0].Number != base.Set.Number || !base.Same(sets[0].PolicyOfKind(postQuantum, log, 0)) {
 		return nil, reason.New(reason.BadPolicy, "the policy's keys do not match the member set that it names")
 	}
 	last := sets[len(sets)-1]

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -50,7 +49,6 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpMemberSet:          {&ledger.MemberSetChange{}},
 		ledger.OpChannel:            {&ledger.Channel{}},
 		ledger.OpCA:                 {&ledger.CA{}},
-		ledger.OpMisbehaviour:       {&ledger.Misbehaviour{}},
 		ledger.OpCall:               {&ledger.Call{}},
 		ledger.OpAppoint:            {&ledger.Appoint{}},
 		ledger.OpCallRight:          {&ledger.CallRightChange{}},
@@ -60,7 +58,6 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpRelease:            {&ledger.Release{}},
 		ledger.OpDeploy:             {&ledger.Deploy{}},
 		ledger.OpSource:             {&ledger.Source{}},
-		ledger.OpMemberStatus:       {&ledger.MemberStatusChange{}},
 	}
 }
 
@@ -85,16 +82,15 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 	h := ledger.Hash{1}
 	return ledger.Effects{Owner: &owner, Evidence: 1, Protection: new(uint64(1)), Possession: 1, Endorser: &h, Namespaces: []ledger.OrgID{owner},
 		Runs: []ledger.Run{{First: revoked, Count: 1, Status: ledger.Revoked}}, Profile: 1, Device: &h, Time: 1, Batch: &ledger.BatchID{1},
-		HolderID: &owner, ProtocolVersion: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved, Suspension: true,
+		HolderID: &owner, ProtocolVersion: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved,
 		BulkRevocations: []ledger.BulkRevocationEffect{{Scope: ledger.ScopeOrganisation, Target: owner[:]}},
 		Call:            &ledger.CallEffect{Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}}},
 		ServiceKey:      &h, Unproven: true, Foreign: true, Serial: "ACME-1"}
 }
 
-// epochSample returns an epoch with its optional fields set. It lists a number of suspended members.
-func epochSample(e ledger.Epoch, suspended int) *ledger.Epoch {
+// epochSample returns an epoch with its optional fields set.
+func epochSample(e ledger.Epoch) *ledger.Epoch {
 	e.Unlogged, e.Keys, e.QuorumRevocations = []ledger.Unlogged{{}}, &ledger.Hash{1}, &ledger.Hash{1}
-	e.Suspended = &ledger.SuspendedMembers{Members: slices.Repeat([]uint64{4}, suspended)}
 	e.Continuations = []ledger.Continuation{{Log: ledger.ContinuationGap, Size: 1 << 40}}
 	return &e
 }
@@ -130,9 +126,7 @@ func (s *suite) kinds() {
 	}
 	last, err := ledger.ParseEntry(s.four.entries[s.four.size()-1])
 	testkit.Check(s.four.t, err)
-	for suspended, want := range map[int]string{0: "not-an-epoch", 1: "good", ledger.MaxMembers + 1: "not-an-epoch"} {
-		s.epoch(fmt.Sprintf("epoch: %d suspended members", suspended), want, epochSample(*last.Epoch, suspended).Encode())
-	}
+	s.epoch("epoch: all optional fields", "good", epochSample(*last.Epoch).Encode())
 	e := last.Epoch
 	s.epoch("epoch: a signed header with a third element", "not-an-epoch", ledger.Encode([]any{1, ledger.KindEpoch, map[uint64]any{
 		1: [][]byte{e.Header.Header, e.Header.Signature, {}}, 2: e.First, 3: e.StatusRoot, 4: e.ProtocolVersion, 5: e.MemberSet, 6: []any{}}}))
@@ -240,7 +234,7 @@ func TestEveryKindHasAVector(t *testing.T) {
 	}
 	effects := effectsSample(der, 1, ledger.OrgID{1})
 	required := ledger.Epoch{Header: ledger.SignedHeader{Header: der}, First: 1, StatusRoot: ledger.Hash{1}, ProtocolVersion: 1, MemberSet: ledger.Hash{1}}
-	wantEveryField(t, epochSample(required, 1))
+	wantEveryField(t, epochSample(required))
 	wantEveryField(t, &effects)
 	wantEveryField(t, effects.Call)
 	wantEveryField(t, writeSample(der, 1))

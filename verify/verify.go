@@ -227,7 +227,7 @@ func lastEpoch(proof *tlog.Proof, v *tlog.Verified, raw []byte) (*Epoch, error) 
 			"the epoch's block is in log %d, but the checkpoint is for log %d", h.Log, v.Log())
 	}
 	return &Epoch{Origin: v.Origin, LogIndex: proof.Index, Size: v.Size, Root: v.Root, AsOf: unix(v.Time),
-		StatusRoot: e.StatusRoot, MemberSet: e.MemberSet, Height: h.Height, Suspended: e.Suspended,
+		StatusRoot: e.StatusRoot, MemberSet: e.MemberSet,
 		QuorumRevocations: e.QuorumRevocations,
 		position:          ledger.EpochPosition{Log: v.Log(), BlockTime: h.Time, Continuations: e.Continuations}}, nil
 }

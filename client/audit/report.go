@@ -72,7 +72,6 @@ type MemberRow struct {
 	Name   string     `json:"name"`
 	Seen   *time.Time `json:"last_cosigned,omitempty"` // time of the latest cosignature seen
 
-	Suspended bool `json:"suspended,omitempty"` // suspended by the members for misbehaviour
 }
 
 // OrganisationRow counts the changes to an organisation's certificates in the period.
@@ -173,20 +172,9 @@ func (c *ledgerCopy) members(out *Report) error {
 	if err != nil {
 		return err
 	}
-	suspended := map[uint64]bool{}
-	for rec, err := range c.index.Records(record.KindMemberStatus, nil) {
-		var s ledger.MemberStatus
-		if err == nil {
-			err = ledger.Decode(rec.Value, &s)
-		}
-		if err != nil {
-			return fmt.Errorf("reading a member's status: %w", err)
-		}
-		suspended[binary.BigEndian.Uint64(rec.Key)] = s.Suspended
-	}
 	out.Quorum = m.Quorum
 	for _, x := range m.Members {
-		row := MemberRow{Number: x.Number, Name: x.Name, Suspended: suspended[x.Number]}
+		row := MemberRow{Number: x.Number, Name: x.Name}
 		if i := slices.IndexFunc(c.Members, func(s seenName) bool { return s.Name == x.Name }); i >= 0 {
 			t := unix(c.Members[i].Time)
 			row.Seen = &t
@@ -208,7 +196,7 @@ func (c *ledgerCopy) members(out *Report) error {
 		for _, x := range earlier.Members {
 			is := func(row MemberRow) bool { return row.Number == x.Number }
 			if !slices.ContainsFunc(out.Members, is) && !slices.ContainsFunc(out.Former, is) {
-				out.Former = append(out.Former, MemberRow{Number: x.Number, Name: x.Name, Suspended: suspended[x.Number]})
+				out.Former = append(out.Former, MemberRow{Number: x.Number, Name: x.Name})
 			}
 		}
 	}

@@ -403,13 +403,7 @@ func (r *round) checkAges(context.Context) error {
 	c := r.copy
 	found := checkAges(r.all, c.missing, r.limits(), r.now)
 	if m, err := c.state.Members(); err == nil {
-		names := []string{}
-		for _, x := range m.Members {
-			if !c.state.Suspended(x.Number) { // The nodes finalise without waiting for its cosignatures.
-				names = append(names, x.Name)
-			}
-		}
-		found = append(found, checkCosigners(names, c.Members, time.Unix(c.Begun, 0), r.limits(), r.now)...)
+		found = append(found, checkCosigners(m.Names(), c.Members, time.Unix(c.Begun, 0), r.limits(), r.now)...)
 	}
 	return r.raise(append(found, checkPolicyExpiry(r.cfg.Policy, r.limits(), r.now)...)...)
 }

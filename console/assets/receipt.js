@@ -42,7 +42,7 @@ export async function fingerprint(policyText) {
   const lines = [
     "quorate/policy/1",
     `origin ${origin.replace(/\/\d+$/, "/0")}`,
-    ...["member-set", "suspended"].filter((name) => terms.has(name)).map((name) => [name, ...terms.get(name)].join(" ")),
+    ...(terms.has("member-set") ? [["member-set", ...terms.get("member-set")].join(" ")] : []),
     ...logs.map(({ key }) => `log ${hex(key)}`),
     ...Array.from(witnesses, ([member, { name, key }]) => `witness ${member} ${name} ${hex(key)}`),
     `quorum ${needed}`,
@@ -74,15 +74,14 @@ function parsePolicy(text) {
       groups.set(name, { needed: k === "all" ? members.length : k === "any" ? 1 : Number(k), members });
     } else if (word === "quorum") quorum = groups.get(args[0]);
     else if (word === "#" && args[0] === "quorate:") {
-      need(["member-set", "suspended", "expires"].includes(args[1]) && !terms.has(args[1]), "bad-policy");
+      need(["member-set", "expires"].includes(args[1]) && !terms.has(args[1]), "bad-policy");
       terms.set(args[1], args.slice(2));
     } else need(word === "" || word.startsWith("#"), "bad-policy");
   }
   const keys = new Set([...witnesses.values()].map((w) => hex(w.key)));
   need(logs.length > 0 && quorum && keys.size === witnesses.size && quorum.members.length === witnesses.size &&
     [...witnesses.keys()].every((name) => quorum.members.includes(name)), "bad-policy");
-  const suspended = terms.get("suspended")?.slice(1) ?? [];
-  need(3 * quorum.needed > 2 * (witnesses.size + suspended.length), "policy-breaks-quorum");
+  need(3 * quorum.needed > 2 * witnesses.size, "policy-breaks-quorum");
   return { origin: logs[0].name, terms, logs, witnesses, needed: quorum.needed };
 }
 

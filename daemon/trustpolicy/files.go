@@ -52,16 +52,9 @@ func isOlder(p, current *tlog.Policy, now time.Time) bool {
 	case p.Set.Number < current.Set.Number: // An unusually late expiry does not show when p was issued.
 		return p.Expires < current.Expires || p.Expires > now.Add(ledger.PolicyLifetime+day).Unix()
 	case *p.Set == *current.Set:
-		return p.Expires != 0 && p.Expires < current.Expires && suspendedAt(p) <= suspendedAt(current)
+		return p.Expires != 0 && p.Expires < current.Expires
 	}
 	return false
-}
-
-func suspendedAt(p *tlog.Policy) (height uint64) {
-	if p.Suspended == nil {
-		return 0
-	}
-	return p.Suspended.Height
 }
 
 func same(a, b *tlog.Policy) bool { return bytes.Equal(a.Format(), b.Format()) }

@@ -51,8 +51,6 @@ type Config struct {
 	// Client configures the client. The Keeper sets its Policy and Channel, and uses its clock.
 	Client client.Config
 	Log    *slog.Logger // nil discards the log
-	// CountSuspended makes renewed policies count suspended members, as the ledger itself does. An auditor needs that.
-	CountSuspended bool
 	// Classical makes the Keeper refuse a post-quantum policy, with the code reason.ClassicalOnly.
 	Classical bool
 }
@@ -240,9 +238,6 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	k.asked = now
 	// The year starts at the time that the members attested to, so repeating one answer gains nothing.
 	next := m.Policy(min(now.Unix(), m.Epoch.AsOf.Unix()) + int64(ledger.PolicyLifetime/time.Second))
-	if k.cfg.CountSuspended {
-		next = m.Set.PolicyUntil(m.Epoch.Tree().Log(), next.Expires)
-	}
 	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) && !differsByADay(old.Expires, next.Expires) {
 		return nil
 	}

@@ -117,17 +117,6 @@ func (w *world) changeMembers(edit func(*ledger.MemberSet)) {
 	w.log.Elect(w.set)
 }
 
-// decide makes ca-a, ca-b and ca-c suspend or restore ca-d.
-func (w *world) decide(action ledger.MemberStatusAction) {
-	now := w.clock.Now()
-	w.nonce += 2
-	propose := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: action.String(), Expires: ledger.MillisOf(now.Add(day)),
-		Bodies: [][]byte{ledger.EncodeBody(ledger.OpMemberStatus, ledger.MemberStatusChange{Member: 4, Action: action})}})
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: w.log.State.Size() + 1, Choice: ledger.Approve, Digest: ledger.Sum(propose)})
-	w.block(w.c.Tx(now, ledgertest.TxOptions{Nonce: w.nonce}, [][]byte{propose}, "ca-a/governance"),
-		w.c.Tx(now, ledgertest.TxOptions{Nonce: w.nonce + 1}, [][]byte{vote}, "ca-a/governance", "ca-b/governance", "ca-c/governance"))
-}
-
 func (w *world) open() *trustpolicy.Keeper {
 	w.t.Helper()
 	k, err := trustpolicy.Open(w.cfg)
@@ -283,49 +272,6 @@ func TestForkedMemberSets(t *testing.T) {
 	}
 }
 
-func TestSuspension(t *testing.T) {
-	w := newWorld(t)
-	k, before := w.open(), w.log.Fork()
-	w.decide(ledger.SuspendMember)
-
-	w.pass(2*day, "ca-a", "ca-b", "ca-d")
-	w.want(k.Renew(t.Context()), reason.QuorumNotReached)
-
-	// One node hides the suspension.
-	w.pass(0)
-	before.Cosign(w.clock.Now(), "ca-a", "ca-b", "ca-c", "ca-d")
-	w.show(before, w.log.Fork())
-	w.renew(k)
-	during := k.Policy()
-	if bytes.Contains(during.Format(), []byte("witness ca-d")) || during.F() != 1 {
-		t.Fatalf("the policy counts the suspended member:\n%s", during.Format())
-	}
-	stranger := testkit.Must(client.New(client.Config{Nodes: w.cfg.Client.Nodes}))
-	if _, err := stranger.PolicyWithFingerprint(t.Context(), during.Fingerprint()); err != nil {
-		t.Errorf("fetching the policy by its fingerprint: %v", err)
-	}
-	w.pass(0, "ca-a", "ca-b", "ca-d")
-	if w.read(k.Client()) == nil {
-		t.Error("the suspended member's cosignature counts")
-	}
-
-	// The state before the suspension does not end it.
-	w.clock.Advance(30 * time.Minute)
-	w.show(before, before)
-	w.want(k.Renew(t.Context()), reason.Stale)
-
-	w.decide(ledger.RestoreMember)
-	w.pass(day)
-	idle := testkit.Must(client.New(client.Config{Nodes: w.cfg.Client.Nodes, Policy: during, Now: w.clock.Now}))
-	w.want(idle.FollowMembers(t.Context()), reason.Accepted)
-	w.renew(k)
-	w.pass(0, "ca-a", "ca-b", "ca-d")
-	w.want(w.read(k.Client()), reason.Accepted)
-	receipt := idle.Trust().Portable(testkit.Must(idle.Receipt(t.Context(), 0)))
-	_, _, _, err := verify.Entry(testkit.Must(verify.NewTrust(during, w.clock.Now())), receipt, nil)
-	w.want(err, reason.Accepted)
-}
-
 func TestWarnsAndExpires(t *testing.T) {
 	w := newWorld(t)
 	k, d := w.open(), testkit.Must(daemon.New(daemon.Settings{}, daemon.Options{}))
@@ -391,9 +337,6 @@ func TestInstalledFile(t *testing.T) {
 		"later members, for a day": {func(w *world) *tlog.Policy {
 			w.changeMembers(ledgertest.Leaves("ca-d"))
 			return w.set.PolicyUntil(0, w.clock.Now().Add(day).Unix())
-		}, true},
-		"a suspension, for a day": {func(w *world) *tlog.Policy {
-			return w.set.PolicyUntil(0, w.clock.Now().Add(day).Unix()).Without(&tlog.PolicySuspension{Height: 9, Members: []string{"ca-d"}})
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

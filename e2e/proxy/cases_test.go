@@ -53,7 +53,7 @@ func (v *commandCase) skips(n int) bool { return v.sampled && n%4 != 0 }
 
 // readOnly reports whether the command changes nothing, so that it can run again on the same subject.
 func (v *commandCase) readOnly() bool {
-	return !slices.Contains(v.classes, "transactions") && !slices.Contains(v.classes, "evidence")
+	return !slices.Contains(v.classes, "transactions")
 }
 
 // commandCases returns at least one case for every command that talks to a node.

@@ -16,17 +16,11 @@ func TestFailoverToHonestNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4)
 	w.withHonestNode = true
-	reported := 0 // A node submits at most eight misbehaviour reports at a time.
 	for i, v := range commandCases() {
 		for j, kind := range v.classes {
 			for k, b := range brokenAnswers() {
 				if b.name == "huge" && kind != "status" || v.skips(i+j+k) {
 					continue
-				}
-				if v.command == "evidence submit" {
-					if reported++; reported > 4 {
-						continue
-					}
 				}
 				cert := v.prepare(w)
 				w.withHook(func(c string, body []byte, a *answer) []byte {

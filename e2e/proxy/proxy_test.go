@@ -53,7 +53,6 @@ type world struct {
 	node           string // the URL of the honest node
 	proxy          string
 	serial         int
-	reportIndex    string            // the log index of a misbehaviour report
 	lastProposal   string            // the log index of the latest proposal
 	rule           string            // the file of the active rule
 	further        string            // the directory of the running further channel

@@ -33,8 +33,6 @@ func Status(c reason.Code) int {
 	switch c {
 	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract, reason.ConsoleOff:
 		return http.StatusNotFound
-	case reason.EvidenceKnown:
-		return http.StatusConflict
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
 		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored,
 		reason.ClockWrong, reason.NotStored, reason.PostQuantumBehind, reason.HandoverUnproved:

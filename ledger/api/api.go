@@ -36,7 +36,6 @@ type Config struct {
 	Channel   string // the channel's name in paths
 	Reader    record.Reader
 	Submit    ledger.Submitter
-	Accuser   Accuser   // required; records evidence of contradicting signatures
 	Epochs    Epochs    // required
 	Contracts Contracts // required
 

@@ -20,7 +20,6 @@ const (
 	maxQueries     = 64  // contract queries, running or waiting for a processor
 	maxSnapshots   = 4   // snapshots, of about 20 kB for a million entries
 	maxUpdates     = 256 // updates of snapshots, of at most 1 MiB each
-	maxEvidence    = 16  // misbehaviour reports
 	maxDelegations = 16  // uploads of responder certificates
 	maxPages       = 16  // histories, of at most 3 MiB each
 	maxBundles     = 32  // entry bundles, of at most 16 MiB each; a log reader needs only a few at a time
@@ -29,7 +28,7 @@ const (
 // Capacity has the concurrency slots for each kind of request. A node has one Capacity, because its channels share its
 // memory and processors.
 type Capacity struct {
-	bodies, urgent, dryRuns, batches, snapshots, updates, pages, evidence, delegations, bundles, followers, queries *share.Slots
+	bodies, urgent, dryRuns, batches, snapshots, updates, pages, delegations, bundles, followers, queries *share.Slots
 
 	decoding chan struct{} // semaphore for JSON decoding
 }
@@ -56,8 +55,8 @@ func NewCapacity(followers int) *Capacity {
 	return &Capacity{
 		bodies: of(maxBodies).WithEviction(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).WithEviction(evictAfter, slotWait),
 		batches: of(maxBatches).WithEviction(evictAfter, slotWait), pages: of(maxPages).WithEviction(evictAfter, slotWait),
-		evidence: of(maxEvidence).WithEviction(evictAfter, slotWait), delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
-		snapshots: of(maxSnapshots).WithEviction(0, snapshotWait), bundles: of(maxBundles).WithEviction(evictBundleAfter, slotWait),
+		delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
+		snapshots:   of(maxSnapshots).WithEviction(0, snapshotWait), bundles: of(maxBundles).WithEviction(evictBundleAfter, slotWait),
 		queries: of(maxQueries).WithEviction(evictAfter, slotWait), updates: of(maxUpdates).WithEviction(evictAfter, slotWait),
 		followers: share.NewSlots(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
@@ -78,5 +77,5 @@ func (c *Capacity) LimitForwarding(submissions int) {
 		total := max(1, atMember*submissions/maxBodies)
 		return share.NewSlots(total, max(1, total/4)).WithEviction(evictAfter, slotWait).WithPace(forwardPace)
 	}
-	c.bodies, c.urgent, c.evidence = of(maxBodies), of(maxUrgent), of(maxEvidence)
+	c.bodies, c.urgent = of(maxBodies), of(maxUrgent)
 }

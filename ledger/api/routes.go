@@ -36,7 +36,6 @@ func (a *api) v1(r routes) {
 	r.get("/snapshot", a.snapshot, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/snapshot/{index}", a.snapshotUpdate, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/records/{kind}", a.records, reason.BadRequest, reason.Busy, reason.RateLimited)
-	r.post("/evidence", a.accuse, accusing...)
 	r.post("/delegations", a.delegate, delegating...)
 	r.get("/proposals", a.proposals, reason.BadRequest, reason.Busy, reason.RateLimited)
 	r.get("/proposals/{index}", a.proposal, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)

@@ -336,7 +336,7 @@ var kinds = map[record.Kind]string{record.KindKey: "key", record.KindPublication
 	record.KindUnprovenKey: "unproven key", record.KindUnprovenDER: "unproven certificate hash",
 	record.KindTx: "transaction", record.KindOrg: "organisation", record.KindNamespace: "namespace", record.KindRegistry: "registered key",
 	record.KindUsage: "usage", record.KindChunk: "status chunk", record.KindChange: "status change", record.KindLifecycle: "lifecycle event", record.KindRefusal: "refusal",
-	record.KindProposal: "proposal", record.KindRule: "rule", record.KindRun: "endorsed run", record.KindCA: "CA", record.KindMisbehaviour: "misbehaviour report", record.KindMemberStatus: "member status",
+	record.KindProposal: "proposal", record.KindRule: "rule", record.KindRun: "endorsed run", record.KindCA: "CA",
 	record.KindContract: "contract", record.KindValue: "value", record.KindRoles: "roles", record.KindCallRight: "call right", record.KindBusiness: "call",
 	record.KindSource: "source", record.KindSignedCall: "signed call",
 	record.KindImported: "imported device", record.KindMainSet: "main channel's member set", record.KindMainChunk: "main channel's status chunk",

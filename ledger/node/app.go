@@ -10,7 +10,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/order"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // app adapts the node to order.App, the interface through which the orderer builds, validates and delivers blocks.
@@ -40,9 +39,6 @@ func (a app) Fit(ctx context.Context) error {
 		}
 		if why := a.n.machine.Divergence(); why != nil {
 			return struct{}{}, why
-		}
-		if a.n.suspended() {
-			return struct{}{}, reason.New(reason.MemberSuspended, "%q", a.n.cfg.Member)
 		}
 		if why := a.n.machine.Outdated(); why != nil {
 			return struct{}{}, why
@@ -93,9 +89,6 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	// checked when the block is executed.
 	if s := a.n.membership.Load(); !s.proposer(b) && b.Header.Height <= s.height+1 {
 		return fmt.Errorf("height %d is not signed by a member's block key", b.Header.Height)
-	}
-	if who := a.n.refusedProposer(b, view); who != "" {
-		return fmt.Errorf("height %d: %w", b.Header.Height, reason.New(reason.MemberSuspended, "%q proposes it", who))
 	}
 	if b.Header.Time > ledger.MillisOf(a.n.cfg.Now())+ledger.MaxTimeAhead {
 		return fmt.Errorf("height %d is ahead of this node's clock", b.Header.Height)

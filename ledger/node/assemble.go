@@ -12,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // Assemble implements order.App (step 2 of the commit path). It blocks while a proposal would be pointless: the
@@ -84,9 +83,6 @@ func (n *Node) mayPropose(log uint64, prev order.Ref, view uint64) error {
 	if prev.View == view && prev.Height > ch.Height {
 		return fmt.Errorf("this member's block at height %d of view %d had no effect, "+
 			"and it must not sign another in the same view", prev.Height, view)
-	}
-	if n.suspended() {
-		return reason.New(reason.MemberSuspended, "%q", n.cfg.Member)
 	}
 	return nil
 }

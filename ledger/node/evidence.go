@@ -63,8 +63,7 @@ func (n *Node) keepFile(against, about string, data []byte) (kept bool, err erro
 	return true, nil
 }
 
-// keepContradiction stores two contradictory statements of a member, once per fact. A later tick reports them to the
-// ledger.
+// keepContradiction stores two contradictory statements of a member, once per fact.
 func (n *Node) keepContradiction(c *ledger.Contradiction) error {
 	s := n.membership.Load()
 	fact, refusal := c.Check(s.channel, s.known)

@@ -274,11 +274,6 @@ func (x *exchange) roundTrip(ctx context.Context, peer string, out bundle) error
 	return err
 }
 
-// suspendedDelay is how long a node holds back the cosignatures of a suspended member. Renewed trust policies do not
-// count them, so the other members get the time to form a quorum by themselves. To the commit protocol this is only a
-// slow network, and blocks still become final while one of the others is down.
-const suspendedDelay = 500 * time.Millisecond
-
 // receive feeds a peer's bundle to the commit machine. A peer can cosign and request a seal only in its own name. The
 // result asks reports whether the peer expects this member's newest cosignature in the response, which it does unless
 // it sent only votes, seals or openings.
@@ -306,11 +301,6 @@ func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks b
 	}
 	if len(in) == 0 {
 		return asks, nil
-	}
-	if len(b.Notes) > 0 && x.n.membership.Load().isSuspended(peer) {
-		if !sleep(ctx, suspendedDelay, nil) {
-			return asks, ctx.Err()
-		}
 	}
 	return asks, x.n.run(ctx, func() error {
 		if !x.n.maySign {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net"
-	"runtime"
 	"slices"
 	"time"
 
@@ -90,13 +89,6 @@ func (n *Node) CatchUpWithFirstPending(ctx context.Context, cosign func(tlog.Che
 // DeliverCosignature passes a cosignature to the node as if a peer had sent it.
 func (n *Node) DeliverCosignature(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature) error {
 	return n.run(ctx, func() error { return n.step(commit.Cosigned{Checkpoint: cp, Signature: sig}) })
-}
-
-// BlockReports makes the node behave as if one of its misbehaviour reports were never ordered.
-func (n *Node) BlockReports() {
-	for !n.reporting.CompareAndSwap(false, true) {
-		runtime.Gosched()
-	}
 }
 
 // RunTick runs one tick, and returns the error that has stopped the node, if any.

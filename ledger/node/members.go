@@ -7,7 +7,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -33,14 +32,13 @@ type MemberKeys struct {
 // membership is an immutable snapshot of the member sets. The loop replaces it whenever the final or the executed state
 // changes.
 type membership struct {
-	channel   ledger.Hash
-	set       *ledger.MemberSet      // active for the heights above the final one
-	before    *ledger.MemberSet      // the previous set, or nil
-	final     *ledger.MemberSet      // whose quorum made the final state final
-	known     []*ledger.MemberSet    // every executed set, oldest first
-	height    uint64                 // last executed height
-	suspended map[ledger.Hash]string // members suspended from the next height, by block key id
-	newest    *ledger.MemberSet      // newest verified set, which the node connects to; may be ahead of the log
+	channel ledger.Hash
+	set     *ledger.MemberSet   // active for the heights above the final one
+	before  *ledger.MemberSet   // the previous set, or nil
+	final   *ledger.MemberSet   // whose quorum made the final state final
+	known   []*ledger.MemberSet // every executed set, oldest first
+	height  uint64              // last executed height
+	newest  *ledger.MemberSet   // newest verified set, which the node connects to; may be ahead of the log
 }
 
 // membershipOf reads the member sets from the final state and the newest executed state.
@@ -53,7 +51,7 @@ func membershipOf(final, head *state.State) (*membership, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &membership{channel: final.Channel().Channel, suspended: map[ledger.Hash]string{}, set: set, final: electors, height: head.Channel().Height}
+	s := &membership{channel: final.Channel().Channel, set: set, final: electors, height: head.Channel().Height}
 	for _, l := range head.MemberLinks(1) {
 		m, err := ledger.ParseMemberSet(l.Document)
 		if err != nil {
@@ -64,21 +62,7 @@ func membershipOf(final, head *state.State) (*membership, error) {
 		}
 		s.known = append(s.known, m)
 	}
-	incoming, err := head.Members()
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range incoming.Members {
-		if head.Suspended(m.Number) {
-			s.suspended[ledger.Sum(m.Keys[ledger.KeyBlock])] = m.Name
-		}
-	}
 	return s, nil
-}
-
-// isSuspended reports whether the named member is suspended from the next height.
-func (s *membership) isSuspended(member string) bool {
-	return slices.Contains(slices.Collect(maps.Values(s.suspended)), member)
 }
 
 // members returns the active member set, according to the final state.
@@ -244,29 +228,6 @@ func (s *membership) signed(signed *ledger.SignedHeader, h *ledger.Header) bool 
 		}
 	}
 	return false
-}
-
-// suspended reports whether this member is suspended in the newest executed state. It runs on the loop.
-func (n *Node) suspended() bool {
-	m, err := n.machine.Head().Members()
-	if err != nil {
-		return false // the channel has not been bootstrapped
-	}
-	row := m.ByName(n.cfg.Member)
-	return row != nil && n.machine.Head().Suspended(row.Number)
-}
-
-// refusedProposer returns the name of the block's proposer if that is a suspended member proposing the next height in
-// the current term. Otherwise it returns "".
-//
-// A block from an earlier term must still be stored, although it has no effect. A majority may have committed it before
-// learning of the suspension, and a node that rejects a committed entry can follow no leader.
-func (n *Node) refusedProposer(b *ledger.Block, view uint64) string {
-	s := n.membership.Load()
-	if name, suspended := s.suspended[b.Header.Proposer]; suspended && b.Header.Height == s.height+1 && view >= n.engine().Status().View {
-		return name
-	}
-	return ""
 }
 
 // engineMembers returns the members and the quorum that the Raft configuration must converge to.

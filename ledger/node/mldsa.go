@@ -70,7 +70,7 @@ func (t *tally) missing() (out []string) {
 }
 
 // gather asks the members concurrently for notes, and adds them to t. It waits a little longer than for a quorum,
-// because a relying party's policy may leave out some of the first members to answer.
+// so that a slightly slower member does not appear to withhold its cosignature.
 func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error)) {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
@@ -97,13 +97,7 @@ func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(
 		case <-ctx.Done():
 			return
 		}
-		counted, s := 0, n.membership.Load()
-		for member := range t.signed {
-			if !s.isSuspended(member) {
-				counted++
-			}
-		}
-		if grace == nil && counted >= t.policy.Quorum {
+		if grace == nil && len(t.signed) >= t.policy.Quorum {
 			grace = time.After(gatherGrace)
 		}
 	}

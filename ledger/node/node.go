@@ -154,9 +154,8 @@ type Node struct {
 	catchingUp   atomic.Bool          // catchUpIfStalled has a goroutine running
 	tooOld       atomic.Bool          // catching up reached an unsupported protocol version
 	diverged     atomic.Bool          // this member no longer signs, orders or catches up
-	reporting    atomic.Bool          // reportAll is running, and owns reported
-	reported     map[string]bool      // evidence files that need no further report
-	warning      atomic.Bool          // warnAll is running, and owns warned
+	completed    map[string]bool      // evidence files that completeAll has finished
+	warning      atomic.Bool          // processEvidence is running, and owns completed and warned
 	warned       map[string]time.Time // when each proof was last sent, by file and member
 	resubmitting atomic.Bool          // pending revocations are being resubmitted to the orderer
 	resending    atomic.Bool          // pending revocations are being resent to the peers
@@ -266,7 +265,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Withheld == 0 {
 		cfg.Withheld = 10 * time.Second
 	}
-	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(cfg.Engines), reported: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
+	n := &Node{cfg: applyBuildTags(cfg), started: cfg.Now(), facts: newFactCache(cfg.Engines), completed: map[string]bool{}, warned: map[string]time.Time{}, accused: map[string]bool{}, keys: newLimiter(), work: make(chan func()), quit: make(chan struct{}), done: make(chan struct{}), ticked: make(chan struct{}, 1), logChanged: make(chan struct{}, 1),
 		waiters: map[ledger.Hash]waiting{}, ready: make(chan struct{}),
 		pq: newPostQuantum(), broken: make(chan struct{}), warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	n.turns, n.idle.self, n.idle.round = newTurns(), cfg.Member, cfg.Withheld/roundsPerWithheld
@@ -406,7 +405,7 @@ func (n *Node) onTick() {
 	n.retryPendingRevocations()
 	n.watchLeader()
 	n.catchUpIfStalled()
-	n.reportEvidence()
+	n.processEvidence()
 	n.stopIfRemoved()
 	n.wakeProposer()
 	n.flushCheckpoint() // under load the loop is never idle

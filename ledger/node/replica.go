@@ -21,7 +21,7 @@ import (
 // A replica is a node without keys, peers, commit machine or loop. It stores and serves the log as a member does that
 // is catching up, and its caller supplies the entries.
 
-// ReplicaConfig makes a node a replica. The caller must not use its Submit, Accuse and Settled methods.
+// ReplicaConfig makes a node a replica. The caller must not use its Submit and Settled methods.
 type ReplicaConfig struct {
 	// Trust must accept the stored checkpoint before the node serves it. The directory may come from a backup that
 	// former members have forged.

@@ -173,7 +173,7 @@ func isFullKey(kind record.Kind, n int) bool {
 // keySizes gives the key length in bytes for each kind of record with fixed-length keys.
 var keySizes = map[record.Kind]int{record.KindKey: 32, record.KindPublication: 8, record.KindDevice: 32, record.KindCertID: 33, record.KindTx: 32,
 	record.KindBatch: 20, record.KindOperator: 8, record.KindOperatorDER: 32, record.KindUnprovenKey: 32, record.KindUnprovenDER: 32,
-	record.KindOrg: 16, record.KindNamespace: 16, record.KindRegistry: 32, record.KindChunk: 8, record.KindCA: 32, record.KindMisbehaviour: 32, record.KindMemberStatus: 8, record.KindHeight: 8}
+	record.KindOrg: 16, record.KindNamespace: 16, record.KindRegistry: 32, record.KindChunk: 8, record.KindCA: 32, record.KindHeight: 8}
 
 // after returns the smallest key greater than all keys that begin with prefix, or nil if there is none.
 func after(prefix []byte) []byte {

@@ -358,7 +358,7 @@ func (c *Cluster) Check(ctx context.Context, o *Oracle) {
 }
 
 // sameRecords checks that all running members have the same records at the same height. It retries if the log grows
-// meanwhile, which happens when nodes submit misbehaviour reports.
+// meanwhile.
 func (c *Cluster) sameRecords(ctx context.Context) {
 	c.t.Helper()
 	for {

@@ -113,14 +113,6 @@ func (r *StoredMemberSet) Link() ledger.MemberSetLink {
 	return ledger.MemberSetLink{Document: r.Document, Signatures: r.Signatures}
 }
 
-// A Misbehaviour is a stored misbehaviour report. Its key is [ledger.Fact.ID].
-type Misbehaviour struct {
-	ledger.Fact
-	LogIndex uint64        `cbor:"20,keyasint"`
-	Time     ledger.Millis `cbor:"21,keyasint"`           // block time
-	Proposal bool          `cbor:"22,keyasint,omitempty"` // the report is also a proposal to suspend the member
-}
-
 // A Rule is a scope's rule from a given height on. Old records are kept, so that the rules that applied to any
 // certificate can be found later.
 type Rule struct {

@@ -8,31 +8,29 @@ package record
 type Kind byte
 
 const (
-	KindKey          Kind = 'k' // key id or UnprovenID -> see ReadKey
-	KindPublication  Kind = 'b' // u64 log index -> Publication
-	KindDevice       Kind = 'd' // device hash -> Device
-	KindInstance     Kind = 'f' // instance id of a network function, 16 bytes -> Instance
-	KindCertID       Kind = 'i' // SerialKey or CertIDKey -> CertID
-	KindTx           Kind = 't' // transaction id -> Tx
-	KindOrg          Kind = 'o' // organisation id -> Org
-	KindNamespace    Kind = 'n' // namespace id -> GrantedNamespace
-	KindRegistry     Kind = 'r' // key id of a registered key -> RegisteredKey
-	KindUsage        Kind = 'u' // key id, organisation id or an account (see state.AllowancePrefix) -> Usage
-	KindChunk        Kind = 'c' // u64 chunk number -> Chunk
-	KindChange       Kind = 'e' // ChangeKey -> Change
-	KindLifecycle    Kind = 'l' // LifecycleKey -> Lifecycle
-	KindRefusal      Kind = 'x' // RefusalKey -> Refusal
-	KindProposal     Kind = 'p' // u64 log index of the proposal -> Proposal
-	KindRule         Kind = 'a' // RuleKey -> Rule
-	KindRun          Kind = 's' // RunKey -> EndorsedRun
-	KindMemberSet    Kind = 'g' // u64 number of the document -> StoredMemberSet
-	KindFurther      Kind = 'w' // id of an additional channel -> FurtherChannel
-	KindCA           Kind = 'y' // SHA-256(CA certificate) -> CA
-	KindOpening      Kind = 'q' // u64 number of the log -> Opening
-	KindMisbehaviour Kind = 'z' // id of a fact -> Misbehaviour
-	KindMemberStatus Kind = 'j' // u64 number of a member -> MemberStatus
-	KindHeight       Kind = 'h' // u64 height -> Block
-	KindChannel      Kind = 'm' // one record: Channel
+	KindKey         Kind = 'k' // key id or UnprovenID -> see ReadKey
+	KindPublication Kind = 'b' // u64 log index -> Publication
+	KindDevice      Kind = 'd' // device hash -> Device
+	KindInstance    Kind = 'f' // instance id of a network function, 16 bytes -> Instance
+	KindCertID      Kind = 'i' // SerialKey or CertIDKey -> CertID
+	KindTx          Kind = 't' // transaction id -> Tx
+	KindOrg         Kind = 'o' // organisation id -> Org
+	KindNamespace   Kind = 'n' // namespace id -> GrantedNamespace
+	KindRegistry    Kind = 'r' // key id of a registered key -> RegisteredKey
+	KindUsage       Kind = 'u' // key id, organisation id or an account (see state.AllowancePrefix) -> Usage
+	KindChunk       Kind = 'c' // u64 chunk number -> Chunk
+	KindChange      Kind = 'e' // ChangeKey -> Change
+	KindLifecycle   Kind = 'l' // LifecycleKey -> Lifecycle
+	KindRefusal     Kind = 'x' // RefusalKey -> Refusal
+	KindProposal    Kind = 'p' // u64 log index of the proposal -> Proposal
+	KindRule        Kind = 'a' // RuleKey -> Rule
+	KindRun         Kind = 's' // RunKey -> EndorsedRun
+	KindMemberSet   Kind = 'g' // u64 number of the document -> StoredMemberSet
+	KindFurther     Kind = 'w' // id of an additional channel -> FurtherChannel
+	KindCA          Kind = 'y' // SHA-256(CA certificate) -> CA
+	KindOpening     Kind = 'q' // u64 number of the log -> Opening
+	KindHeight      Kind = 'h' // u64 height -> Block
+	KindChannel     Kind = 'm' // one record: Channel
 )
 
 // Records of contracts. The keys of the first four start with the contract's name; see ContractKey.
@@ -90,7 +88,7 @@ func (k Kind) Known() bool {
 	case KindBatch, KindOperator, KindOperatorDER, KindUnprovenKey, KindUnprovenDER:
 		return true
 	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry, KindUsage, KindChunk, KindChange, KindLifecycle,
-		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening, KindMisbehaviour, KindMemberStatus, KindHeight, KindChannel:
+		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening, KindHeight, KindChannel:
 		return true
 	}
 	return false

@@ -32,12 +32,12 @@ func (s *State) authorOf(signers []ledger.Hash) (author, *reason.Error) {
 	return author{organisation: new(first.Owner)}, nil
 }
 
-// checkNotSuspended refuses an author that is suspended.
-func (a author) checkNotSuspended(r *registry) *reason.Error {
+// checkActive refuses an organisation that is not active.
+func (a author) checkActive(r *registry) *reason.Error {
 	if a.organisation != nil && r.orgs[*a.organisation].State != ledger.OrgActive {
 		return reason.New(reason.OrganisationState, "")
 	}
-	return r.checkNotSuspended(a.members)
+	return nil
 }
 
 // record writes the author into the effects of its operation.
@@ -75,7 +75,7 @@ func (a author) textCounters(signers []ledger.Hash) ([]ledger.Hash, uint64) {
 func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, error) {
 	by, refusal := val.fold.st.authorOf(tx.Tx.Signers)
 	if refusal == nil {
-		refusal = by.checkNotSuspended(val.fold.st.registry)
+		refusal = by.checkActive(val.fold.st.registry)
 	}
 	if refusal != nil {
 		return refuse(refusal), nil

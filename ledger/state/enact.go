@@ -64,11 +64,6 @@ func (r *registry) kindOf(args any, m *ledger.MemberSet, c *record.Channel) (kin
 		return kind{quorum, removesPrivileges}, true
 	case *ledger.MemberSetChange:
 		return kind{quorum, effectOf(a, m)}, true
-	case *ledger.MemberStatusChange:
-		if a.Action == ledger.SuspendMember {
-			return kind{quorum, removesPrivileges}, true
-		}
-		return kind{quorum, grantsPrivileges}, true
 	case *ledger.Release: // it only restores what the organisation had, and an innocent one should not have to wait
 		return kind{quorum, neutral}, true
 	case *ledger.Withdraw:
@@ -181,8 +176,6 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		e.setRule(a, e.by)
 	case *ledger.MemberSetChange:
 		return e.changeMembers(a)
-	case *ledger.MemberStatusChange:
-		return e.setMemberStatus(a), nil
 	case *ledger.Channel:
 		return e.createChannel(a), nil
 	case *ledger.Release:
@@ -199,11 +192,8 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 // activation delay.
 func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
 	p := e.st.registry.proposals[a.Proposal]
-	switch {
-	case p == nil:
+	if p == nil {
 		return e.st.notOpen(a.Proposal)
-	case p.Member == 0 && p.Organisation == nil:
-		return reason.New(reason.NotTheProposer, "a misbehaviour report opened this proposal; reject it or let it expire"), nil
 	}
 	rec := *p
 	rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, e.head.Time, e.by.logIndex

@@ -88,7 +88,6 @@ func checkCoverage(t *testing.T, m coverage) {
 		reason.NotAuthorised, reason.AlreadyRevoked, reason.InstanceOfAnother, reason.InstanceHasAnotherName, reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken,
 		reason.Countersignature, reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers,
 		reason.LifecycleChanged, reason.NotTheHolder, reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
-		reason.EvidenceKnown, reason.BadEvidence, reason.MemberSuspended, reason.OwnStatus, reason.TooManySuspended,
 		reason.CertIDTaken, reason.WrongSigners} {
 		if m.codes[c] == 0 {
 			t.Errorf("no random transaction had the result %s", c)
@@ -104,7 +103,7 @@ func checkCoverage(t *testing.T, m coverage) {
 			t.Errorf("no %s was accepted", op)
 		}
 	}
-	for _, op := range []ledger.Op{ledger.OpNamespace, ledger.OpOrganisationChange, ledger.OpNamespaceChange, ledger.OpBulkRevocation, ledger.OpMisbehaviour} {
+	for _, op := range []ledger.Op{ledger.OpNamespace, ledger.OpOrganisationChange, ledger.OpNamespaceChange, ledger.OpBulkRevocation} {
 		if m.kinds[op] == 0 {
 			t.Errorf("no operation %d was accepted: %v", op, m.kinds)
 		}

@@ -65,9 +65,6 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 	case h.Time <= c.Time:
 		return fmt.Errorf("%w: its time %d is not after the previous block's time %d", ErrInvalidBlock, h.Time, c.Time)
 	}
-	if m, _ := s.registry.newestSet().ByBlockKey(h.Proposer); m != nil && s.registry.suspended(m.Number) {
-		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.MemberSuspended, "%q proposes height %d", m.Name, h.Height))
-	}
 	return cmp.Or(s.checkProposer(h), s.checkLog(h, o))
 }
 
@@ -148,7 +145,7 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 		return nil, err
 	}
 	epoch := &ledger.Epoch{Header: b.Signed, First: val.fold.first, StatusRoot: status, ProtocolVersion: st.channel.ProtocolVersion,
-		MemberSet: ledger.Sum(st.announced()), Unlogged: val.unlogged, Suspended: st.registry.suspendedAfterBlock(),
+		MemberSet: ledger.Sum(st.announced()), Unlogged: val.unlogged,
 		QuorumRevocations: st.channel.QuorumRevocationsHash(), Continuations: st.channel.Continuations}
 	if epoch.Unlogged == nil {
 		epoch.Unlogged = []ledger.Unlogged{}
@@ -331,8 +328,6 @@ func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, tx
 // governed validates the operations that members or an organisation's admins sign.
 func (val *validator) governed(tx *ledger.Parsed, x *Examined, at uint64, position uint16, e *ledger.Effects) (*outcome, error) {
 	switch a := x.Args.(type) {
-	case *ledger.Misbehaviour:
-		return val.misbehaviour(a, e)
 	case *ledger.CrashStatement:
 		return val.crashStatement(tx, a, e), nil
 	case *ledger.Propose:
@@ -442,7 +437,7 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		}
 		return k.SPKI, nil, nil
 	}
-	if spki := s.reporter(tx, id); spki != nil {
+	if spki := s.relayer(tx, id); spki != nil {
 		return spki, nil, nil
 	}
 	// An unknown key must not be able to make the node parse or log a large number of bodies.

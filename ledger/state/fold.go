@@ -176,8 +176,6 @@ func (f *applier) operation(l *ledger.OpEntry, x *Examined, at uint64) error {
 		err = f.governed(l, x.Args, at)
 	case *ledger.CrashStatement:
 		err = f.crashStatement(l, a, at)
-	case *ledger.Misbehaviour:
-		err = f.misbehaviour(l, a, at)
 	case *ledger.OrganisationChange:
 		err = f.foldAdmins(l, a, at)
 	case *ledger.NamespaceChange:

@@ -303,11 +303,10 @@ func TestFoldRejectsUnexpectedStatusRuns(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	open, digest := x.propose(x.proposal(1, x.newOrg("office", ledger.RoleRegulator)), govA)
 	for name, op := range map[string][]byte{
-		"propose":      x.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(2, x.newOrg("more", ledger.RoleRegulator)))}, govB),
-		"vote":         x.tx([][]byte{vote(open, digest, ledger.Approve)}, govB),
-		"withdraw":     x.tx([][]byte{ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: open})}, govA),
-		"misbehaviour": x.tx([][]byte{reportBody(x.twoHeaders("ca-d/block", 7))}, "ca-b/block"),
-		"line key":     x.tx([][]byte{ledger.EncodeBody(ledger.OpLineKey, lineOf(x, x.org("acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...))}, adminOne, adminTwo),
+		"propose":  x.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(2, x.newOrg("more", ledger.RoleRegulator)))}, govB),
+		"vote":     x.tx([][]byte{vote(open, digest, ledger.Approve)}, govB),
+		"withdraw": x.tx([][]byte{ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: open})}, govA),
+		"line key": x.tx([][]byte{ledger.EncodeBody(ledger.OpLineKey, lineOf(x, x.org("acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...))}, adminOne, adminTwo),
 	} {
 		e, err := state.Execute(x.head, x.next(op), state.Direct{})
 		if err != nil {

@@ -588,3 +588,11 @@ func TestDelayIsCheckedAgainAtEffect(t *testing.T) {
 		t.Errorf("it failed with %s", p.Code)
 	}
 }
+
+// approve reads a proposal's record and has the given members approve it.
+func (x *chain) approve(index uint64, by ...string) {
+	x.t.Helper()
+	for _, who := range by {
+		expect(x.t, x.one(vote(index, x.record(index).Digest, ledger.Approve), who), reason.Accepted)
+	}
+}

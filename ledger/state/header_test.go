@@ -121,7 +121,16 @@ func TestSignedTwiceIsEvidence(t *testing.T) {
 	if !bytes.Equal(one.Header, two.Header) || bytes.Equal(one.Signature, two.Signature) {
 		t.Fatal("want one header with two different signatures")
 	}
-	expect(t, x.one(reportBody(ledger.Contradict(ledger.TwoHeaders, ledger.Encode(one), ledger.Encode(two))), "ca-a/block"), reason.Accepted)
+	check := func() *reason.Error {
+		c := ledger.Contradict(ledger.TwoHeaders, ledger.Encode(one), ledger.Encode(two))
+		_, refusal := c.Check(x.head.Channel().Channel, []*ledger.MemberSet{x.members()})
+		return refusal
+	}
+	if refusal := check(); refusal != nil {
+		t.Error(refusal)
+	}
 	two.Signature[0] ^= 1 // anybody can corrupt a signature
-	expect(t, x.one(reportBody(ledger.Contradict(ledger.TwoHeaders, ledger.Encode(one), ledger.Encode(two))), "ca-a/block"), reason.EvidenceOfNobody)
+	if refusal := check(); refusal == nil || refusal.Code != reason.EvidenceOfNobody {
+		t.Errorf("with a corrupt signature: %v", refusal)
+	}
 }

@@ -159,9 +159,6 @@ func (h *history) governance() ([]byte, []string) {
 		return body, signers
 	}
 	who := governors[h.rng.IntN(4):][:1]
-	if h.rng.IntN(10) == 0 {
-		return h.misbehaviourStep(who)
-	}
 	name := fmt.Sprintf("org-%d", h.rng.IntN(12))
 	switch n := h.rng.IntN(10); {
 	case n < 2:
@@ -201,29 +198,6 @@ func (h *history) governance() ([]byte, []string) {
 	}
 	owner := ledger.RecordID(ledger.ProposalSeed([16]byte{byte(h.rng.IntN(40))}, 1), 0)
 	return ledger.EncodeBody(ledger.OpLineKey, lineOf(h.chain, owner, name+"/line", owner)), []string{name + "/admin-1"}
-}
-
-// misbehaviourStep reports a member's misbehaviour, or proposes to suspend or restore a member. It never picks ca-a, which signs
-// the blocks.
-func (h *history) misbehaviourStep(who []string) ([]byte, []string) {
-	n := h.rng.IntN(3)
-	member := []string{"ca-b", "ca-c", "ca-d"}[n]
-	at := uint64(1 + h.rng.IntN(5))
-	switch h.rng.IntN(6) {
-	case 0:
-		return reportBody(h.twoHeaders(member+"/block", at)), []string{"ca-a/block"}
-	case 1:
-		c := h.c.TwoVotes(member+"/block", ledger.LogVote{Channel: h.head.Channel().Channel, Height: at})
-		if h.rng.IntN(4) == 0 {
-			c.First = c.First[1:]
-		}
-		return reportBody(c), []string{"acme-cells/line"}
-	case 2:
-		return ledger.EncodeBody(ledger.OpPropose, h.proposal(byte(80+h.rng.IntN(40)), memberStatusBody(uint64(n+2), ledger.SuspendMember))), who
-	}
-	p := h.proposal(byte(120+h.rng.IntN(40)), memberStatusBody(uint64(n+2), ledger.RestoreMember))
-	p.Delay = ledger.Millis(h.rng.IntN(3)) * day / 4
-	return ledger.EncodeBody(ledger.OpPropose, p), who
 }
 
 func ruleTexts() []string {
@@ -323,7 +297,7 @@ func (h *history) note(entries [][]byte) {
 			if _, ok := args.(*ledger.Namespace); ok && e.Op.Effects.Authority == ledger.ByOwner {
 				h.delegated = append(h.delegated, e.Op.Effects.Namespaces...)
 			}
-			if _, ok := args.(*ledger.Propose); ok || e.Op.Effects.Suspension {
+			if _, ok := args.(*ledger.Propose); ok {
 				h.proposals = append(h.proposals, ledger.Vote{Proposal: uint64(len(h.all) + i), Digest: ledger.Sum(e.Op.Body)})
 			}
 		}

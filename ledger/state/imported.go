@@ -267,3 +267,19 @@ func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
 	h.failed(err)
 	return &contract.Device{ID: d.Device, KeyID: key, Good: good}
 }
+
+// relayer returns the SPKI of the member's block key with the given id, if the transaction contains only relays. A node
+// has no other key with which it could sign a transaction, and a relay needs no authority. A missing (nil) body is
+// assumed to be a relay.
+func (s *State) relayer(tx *ledger.Parsed, id ledger.Hash) []byte {
+	m, _ := s.registry.newestSet().ByBlockKey(id)
+	if m == nil || len(tx.Bodies) > maxSelfSigned {
+		return nil
+	}
+	for _, body := range tx.Bodies {
+		if op, _, _ := ledger.ParseBody(body); body != nil && op != ledger.OpRelay {
+			return nil
+		}
+	}
+	return m.Keys[ledger.KeyBlock]
+}

@@ -37,9 +37,6 @@ func (s *State) checkMemberSet(c *ledger.MemberSetChange) (*ledger.MemberSet, *r
 	if refusal != nil {
 		return nil, refusal, nil
 	}
-	if refusal := r.checkQuorumRemains(next, 0); refusal != nil {
-		return nil, refusal, nil
-	}
 	for i := range next.Members {
 		old := now.ByNumber(next.Members[i].Number)
 		if refusal := r.registered(&next.Members[i], old == nil); refusal != nil {

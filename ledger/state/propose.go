@@ -46,7 +46,7 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 		refusal = reason.New(reason.NotAMember, "")
 	}
 	if refusal == nil {
-		refusal = by.checkNotSuspended(s.registry)
+		refusal = by.checkActive(s.registry)
 	}
 	if refusal != nil {
 		return refuse(refusal), nil
@@ -113,7 +113,7 @@ func (r *registry) mayPropose(by author) bool {
 		if by.made(other) {
 			own++
 		}
-		if by.organisation != nil && other.Organisation != nil || by.organisation == nil && other.Member != 0 {
+		if (by.organisation == nil) == (other.Organisation == nil) {
 			all++
 		}
 	}
@@ -127,18 +127,12 @@ func (val *validator) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledg
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
-	if refusal := s.registry.checkNotSuspended(by); refusal != nil {
-		return refuse(refusal), nil
-	}
 	p, refused, err := s.openProposal(v.Proposal)
 	if refused != nil || err != nil {
 		return refused, err
 	}
 	if p.Digest != v.Digest {
 		return refuse(reason.New(reason.ProposalDiffers, "")), nil
-	}
-	if refusal := checkNotOwnStatus(p, by); refusal != nil {
-		return refuse(refusal), nil
 	}
 	if refusal := signedVote(p, v, tx.Tx.Signers, m); refusal != nil {
 		return refuse(refusal), nil
@@ -237,8 +231,8 @@ func (f *applier) governed(l *ledger.OpEntry, args any, at uint64) error {
 	if _, votes := args.(*ledger.Vote); refusal != nil || !signed.recorded(&l.Effects) || votes && signed.members == nil {
 		return fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadEntries)
 	}
-	if _, ends := args.(*ledger.Withdraw); !ends && signed.checkNotSuspended(f.st.registry) != nil {
-		return fmt.Errorf("%w: signed by a member that is suspended", ErrBadEntries)
+	if _, ends := args.(*ledger.Withdraw); !ends && signed.checkActive(f.st.registry) != nil {
+		return fmt.Errorf("%w: signed by an organisation that is not active", ErrBadEntries)
 	}
 	by := signed.members
 	m, err := f.st.Members()
@@ -271,9 +265,6 @@ func (f *applier) governed(l *ledger.OpEntry, args any, at uint64) error {
 		if p == nil || p.State != ledger.ProposalOpen || p.Digest != a.Digest {
 			return fmt.Errorf("%w: the vote is not on an open proposal", ErrBadEntries)
 		}
-		if refusal := checkNotOwnStatus(p, by); refusal != nil {
-			return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
-		}
 		c := f.st.registry.count(p, a, by, m, &f.st.channel, at)
 		if c.decision != l.Effects.Decision {
 			return fmt.Errorf("%w: the decision does not match the votes", ErrBadEntries)
@@ -304,12 +295,8 @@ func (r *registry) count(p *record.Proposal, v *ledger.Vote, by []uint64, m *led
 		return tally{rec: rec}
 	}
 	rec.Needed = need.threshold
-	var voting, approved, rejected uint64
-	for _, x := range m.Members { // former and suspended members do not count, nor does the proposal's subject
-		if r.suspended(x.Number) || checkNotOwnStatus(p, []uint64{x.Number}) != nil {
-			continue
-		}
-		voting++
+	var approved, rejected uint64
+	for _, x := range m.Members { // former members do not count
 		switch choiceOf(&rec, x.Number) {
 		case ledger.Approve:
 			approved++
@@ -322,7 +309,7 @@ func (r *registry) count(p *record.Proposal, v *ledger.Vote, by []uint64, m *led
 	switch {
 	case v.Choice == ledger.Approve && approved >= need.threshold && signedEnough(&rec, m):
 		return tally{rec, ledger.Approved, need.grants && rec.Delay < c.Delay}
-	case v.Choice == ledger.Reject && voting-rejected < need.threshold:
+	case v.Choice == ledger.Reject && uint64(len(m.Members))-rejected < need.threshold:
 		return tally{rec: rec, decision: ledger.Rejected}
 	}
 	return tally{rec: rec}

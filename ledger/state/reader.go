@@ -159,7 +159,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
-		*ledger.NamespaceChange, *ledger.BulkRevocation, *ledger.Channel, *ledger.CA, *ledger.Misbehaviour, *ledger.CrashStatement, *ledger.Rework, ledger.LifecycleStep:
+		*ledger.NamespaceChange, *ledger.BulkRevocation, *ledger.Channel, *ledger.CA, *ledger.CrashStatement, *ledger.Rework, ledger.LifecycleStep:
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}
@@ -220,8 +220,6 @@ func (r *reader) end(e *ledger.Epoch) error {
 		return bad("the status root does not match")
 	case e.First != r.first:
 		return bad("the index of the first entry does not match")
-	case !reflect.DeepEqual(e.Suspended, r.st.registry.suspendedAfterBlock()):
-		return bad("the list of suspended members does not match")
 	case e.ProtocolVersion != r.st.channel.ProtocolVersion || e.MemberSet != ledger.Sum(r.st.announced()):
 		return bad("the protocol version or member set does not match")
 	case len(r.st.channel.MemberSet) == 0:

@@ -130,7 +130,6 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
 			}
 		}),
-		load(store, record.KindMemberStatus, 8, func(k []byte, v *ledger.MemberStatus) { s.registry.memberStatus[binary.BigEndian.Uint64(k)] = v }),
 		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
 		s.loadRules(store), s.loadCrashes(store), s.loadChunks(store))
 	if err != nil {

@@ -16,22 +16,21 @@ import (
 // A registry holds in memory the small records that validation needs all the time, such as organisations, namespaces
 // and keys. States share a registry, and copy it before they change it.
 type registry struct {
-	orgs         map[ledger.OrgID]*record.Org
-	namespaces   map[ledger.OrgID]*record.GrantedNamespace
-	keys         map[ledger.Hash]*record.RegisteredKey
-	proposals    map[uint64]*record.Proposal       // open and waiting proposals, by log index
-	cas          map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
-	caKeys       map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
-	delegated    map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
-	named        map[nameKey][]ledger.OrgID        // the active namespaces by name
-	sets         []*memberSet                      // past and current sets, oldest first; copied on write
-	next         *memberSet                        // the set that the current block introduces, or nil
-	past         *ledger.MemberHistory             // history of sets
-	announced    *ledger.MemberHistory             // history of next; nil if next is nil
-	book         ruleBook                          // admission rules
-	channels     map[string]*ledger.FurtherChannel // by name
-	memberStatus map[uint64]*ledger.MemberStatus   // by member number
-	crashes      crashBook
+	orgs       map[ledger.OrgID]*record.Org
+	namespaces map[ledger.OrgID]*record.GrantedNamespace
+	keys       map[ledger.Hash]*record.RegisteredKey
+	proposals  map[uint64]*record.Proposal       // open and waiting proposals, by log index
+	cas        map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
+	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
+	delegated  map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
+	named      map[nameKey][]ledger.OrgID        // the active namespaces by name
+	sets       []*memberSet                      // past and current sets, oldest first; copied on write
+	next       *memberSet                        // the set that the current block introduces, or nil
+	past       *ledger.MemberHistory             // history of sets
+	announced  *ledger.MemberHistory             // history of next; nil if next is nil
+	book       ruleBook                          // admission rules
+	channels   map[string]*ledger.FurtherChannel // by name
+	crashes    crashBook
 }
 
 // A memberSet is a parsed member set with its record.
@@ -57,13 +56,13 @@ func newRegistry() *registry {
 	return &registry{map[ledger.OrgID]*record.Org{}, map[ledger.OrgID]*record.GrantedNamespace{},
 		map[ledger.Hash]*record.RegisteredKey{}, map[uint64]*record.Proposal{}, map[ledger.Hash]*record.CA{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{},
 		map[nameKey][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
-		map[string]*ledger.FurtherChannel{}, map[uint64]*ledger.MemberStatus{}, newCrashBook()}
+		map[string]*ledger.FurtherChannel{}, newCrashBook()}
 }
 
 func (r *registry) clone() *registry {
 	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals), maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.delegated),
 		maps.Clone(r.named), r.sets, r.next, r.past, r.announced, r.book.clone(),
-		maps.Clone(r.channels), maps.Clone(r.memberStatus), r.crashes.clone()}
+		maps.Clone(r.channels), r.crashes.clone()}
 }
 
 // addMemberSet makes m the current member set.
@@ -102,11 +101,11 @@ func (r *registry) admins(org ledger.OrgID, signers []ledger.Hash) (n uint64) {
 	return n
 }
 
-// countMembers returns the number of current, unsuspended members whose governance keys signed. Each member has one
+// countMembers returns the number of current members whose governance keys signed. Each member has one
 // such key, and the signers are distinct.
 func (r *registry) countMembers(signers []ledger.Hash) (n uint64) {
 	for _, id := range signers {
-		if m, ok := r.newestSet().governance[id]; ok && !r.suspended(m) {
+		if _, ok := r.newestSet().governance[id]; ok {
 			n++
 		}
 	}

@@ -254,7 +254,7 @@ func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 }
 
 // Entitled reports whether a key is registered and can be used in the next block. It is false for a line key that is
-// bulk-revoked or outside its validity period, and for any key of an inactive organisation or a suspended member.
+// bulk-revoked or outside its validity period, and for any key of an inactive organisation.
 // Almost all operations of such keys are refused, and no quota limits refusals.
 func (s *State) Entitled(id ledger.Hash) bool {
 	k := s.registry.signer(id)
@@ -262,7 +262,7 @@ func (s *State) Entitled(id ledger.Hash) bool {
 		return false
 	}
 	if k.Role == record.KeyRoleGovernance {
-		return !s.registry.suspended(k.Member)
+		return true
 	}
 	if o := s.registry.orgs[k.Owner]; o == nil || o.State != ledger.OrgActive {
 		return false

@@ -336,3 +336,30 @@ func TestStoreErrorsAreNotVerdicts(t *testing.T) {
 		})
 	}
 }
+
+func TestBlockKeySignsOnlyRelays(t *testing.T) {
+	x := startGoverned(t)
+	authenticates := func(key string, bodies ...[]byte) bool {
+		refused := x.block(x.tx(bodies, key)).Refused
+		return len(refused) == 0 || refused[0].Why.Code != reason.NotAuthenticated
+	}
+	relay := ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Status: []byte{1}})
+	if !authenticates("ca-d/block", relay) || authenticates("nobody", relay) {
+		t.Error("want a block key to sign a relay, and an unknown key not to")
+	}
+	for name, bodies := range map[string][][]byte{
+		"a vote":              {vote(3, ledger.Hash{}, ledger.Approve)},
+		"a relay and more":    {relay, vote(3, ledger.Hash{}, ledger.Approve)},
+		"a proposal":          {ledger.EncodeBody(ledger.OpPropose, x.proposal(1, x.newOrg("new", ledger.RoleVendor)))},
+		"something malformed": {{1, 2, 3}},
+	} {
+		if authenticates("ca-d/block", bodies...) {
+			t.Errorf("a block key can sign %s", name)
+		}
+	}
+	left := x.setMembers(x.c.After(x.members(), ledgertest.Leaves("ca-d")), nil, govA, govB, govC)
+	expect(t, ledger.Verdict{Code: left}, reason.Accepted)
+	if authenticates("ca-d/block", relay) {
+		t.Error("a former member can still sign a relay")
+	}
+}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Fingerprint returns the SHA-256 of everything that the policy trusts: the channel, the member set, the suspended
-// members, every key and the quorum. docs/reference/formats defines the hashed text.
+// Fingerprint returns the SHA-256 of everything that the policy trusts: the channel, the member set,
+// every key and the quorum. docs/reference/formats defines the hashed text.
 //
 // It leaves out the expiry, the log number and the URLs, which differ between honest copies of one policy. Two members
 // therefore state the same fingerprint. The recipient of a policy file must check the expiry separately.
@@ -20,9 +20,6 @@ func (p *Policy) Fingerprint() Hash {
 	fmt.Fprintf(&b, "quorate/policy/1\norigin %s\n", origin)
 	if p.Set != nil {
 		fmt.Fprintf(&b, "member-set %d %x\n", p.Set.Number, p.Set.Hash)
-	}
-	if s := p.Suspended; s != nil {
-		fmt.Fprintf(&b, "suspended %d %s\n", s.Height, strings.Join(s.Members, " "))
 	}
 	for _, l := range p.Logs {
 		fmt.Fprintf(&b, "log %x\n", l.Key.Public)

@@ -35,9 +35,8 @@ type Policy struct {
 	Quorum    int // how many of the witnesses must cosign
 
 	// These fields come from "# quorate:" comment lines, which other tools ignore. See policyterms.go.
-	Set       *PolicySet        // the member set that the policy represents; if nil, later sets cannot be verified
-	Expires   int64             // expiry in seconds since 1970; 0 means never
-	Suspended *PolicySuspension // the members of Set that are not witnesses; nil if there are none
+	Set     *PolicySet // the member set that the policy represents; if nil, later sets cannot be verified
+	Expires int64      // expiry in seconds since 1970; 0 means never
 }
 
 // A PolicyLog is a "log" line of a policy.
@@ -53,13 +52,8 @@ type PolicyWitness struct {
 	URL  string // optional; http or https
 }
 
-// N returns the number of members, including suspended ones.
-func (p *Policy) N() int {
-	if p.Suspended == nil {
-		return len(p.Witnesses)
-	}
-	return len(p.Witnesses) + len(p.Suspended.Members)
-}
+// N returns the number of members.
+func (p *Policy) N() int { return len(p.Witnesses) }
 
 // F returns the number of members that may be dishonest or unavailable, which is N minus the quorum.
 func (p *Policy) F() int { return p.N() - p.Quorum }

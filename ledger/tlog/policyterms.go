@@ -4,17 +4,14 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Terms extend c2sp.org/tlog-policy with three settings that it lacks:
+// Terms extend c2sp.org/tlog-policy with two settings that it lacks:
 //
 //	# quorate: member-set <number> <SHA-256 of the document, 64 hex digits>
-//	# quorate: suspended <block height> <member>...
 //	# quorate: expires <time, RFC 3339, UTC, whole seconds>
 //
 // They are comments because other parsers skip comments but reject unknown keywords. The same file therefore works with
@@ -25,34 +22,6 @@ import (
 type PolicySet struct {
 	Number uint64
 	Hash   Hash
-}
-
-// A PolicySuspension lists the members that were suspended when a policy was issued. They have no witness lines, so no
-// tool counts their cosignatures.
-type PolicySuspension struct {
-	Height  uint64   // the block in which the latest of these suspensions took effect
-	Members []string // names, in the order of the member set
-}
-
-// Without returns a copy of p that does not count the cosignatures of the suspended members. p must not have suspended
-// members already. Without returns p if s names none of its witnesses, or if the others are fewer than the quorum.
-func (p *Policy) Without(s *PolicySuspension) *Policy {
-	if s == nil {
-		return p
-	}
-	out := *p
-	out.Witnesses, out.Suspended = nil, &PolicySuspension{Height: s.Height}
-	for _, w := range p.Witnesses {
-		if slices.Contains(s.Members, w.Name) {
-			out.Suspended.Members = append(out.Suspended.Members, w.Name)
-		} else {
-			out.Witnesses = append(out.Witnesses, w)
-		}
-	}
-	if len(out.Suspended.Members) == 0 || len(out.Witnesses) < p.Quorum {
-		return p
-	}
-	return &out
 }
 
 const termPrefix = "quorate:"
@@ -69,12 +38,10 @@ func (p *Policy) comment(line string, words []string) error {
 	switch args := words[2:]; {
 	case len(args) == 3 && args[0] == "member-set":
 		return p.setTerm(args[1], args[2])
-	case len(args) >= 3 && args[0] == "suspended":
-		return p.suspendedTerm(args[1], args[2:])
 	case len(args) == 2 && args[0] == "expires":
 		return p.expiryTerm(args[1])
 	}
-	return errors.New("unknown term: want member-set, suspended or expires")
+	return errors.New("unknown term: want member-set or expires")
 }
 
 func (p *Policy) setTerm(number, hash string) error {
@@ -89,25 +56,6 @@ func (p *Policy) setTerm(number, hash string) error {
 		return fmt.Errorf("invalid member set hash %.80q", hash)
 	}
 	p.Set = &PolicySet{Number: n, Hash: Hash(raw)}
-	return nil
-}
-
-var memberName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
-
-func (p *Policy) suspendedTerm(height string, members []string) error {
-	n, err := parseDecimal(height)
-	switch {
-	case p.Suspended != nil:
-		return errors.New("a second suspended term")
-	case err != nil || n == 0:
-		return fmt.Errorf("invalid block height %.40q", height)
-	}
-	for _, name := range members {
-		if !memberName.MatchString(name) {
-			return fmt.Errorf("invalid member name %.40q", name)
-		}
-	}
-	p.Suspended = &PolicySuspension{Height: n, Members: members}
 	return nil
 }
 
@@ -127,9 +75,6 @@ func (p *Policy) expiryTerm(text string) error {
 func (p *Policy) formatTerms(line func(words ...string)) {
 	if p.Set != nil {
 		line("#", termPrefix, "member-set", strconv.FormatUint(p.Set.Number, 10), hex.EncodeToString(p.Set.Hash[:]))
-	}
-	if s := p.Suspended; s != nil {
-		line("#", termPrefix, "suspended", strconv.FormatUint(s.Height, 10), strings.Join(s.Members, " "))
 	}
 	if p.Expires != 0 {
 		line("#", termPrefix, "expires", time.Unix(p.Expires, 0).UTC().Format(time.RFC3339))

@@ -68,9 +68,6 @@ func TestFingerprint(t *testing.T) {
 		}
 		return p
 	}
-	suspend := func(height uint64, name string) func(*tlog.Policy) {
-		return func(p *tlog.Policy) { *p = *p.Without(&tlog.PolicySuspension{Height: height, Members: []string{name}}) }
-	}
 	for name, change := range map[string]func(*tlog.Policy){
 		"the expiry":     func(p *tlog.Policy) { p.Expires++ },
 		"the log number": func(p *tlog.Policy) { p.Origin = "c.example/main/7" },
@@ -83,18 +80,15 @@ func TestFingerprint(t *testing.T) {
 	}
 	seen := map[tlog.Hash]string{policy().Fingerprint(): "nothing"}
 	for name, change := range map[string]func(*tlog.Policy){
-		"the channel":         func(p *tlog.Policy) { p.Origin = "c.example/b2b/0" },
-		"the quorum":          func(p *tlog.Policy) { p.Quorum = 4 },
-		"a log key":           func(p *tlog.Policy) { p.Logs[3].Key = key(p.Origin, tlog.TypeLog, 99) },
-		"a cosigning key":     func(p *tlog.Policy) { p.Witnesses[3].Key = key("c.example/d", tlog.TypeCosignature, 99) },
-		"a key's name":        func(p *tlog.Policy) { p.Witnesses[3].Key.Name = "c.example/e" },
-		"a member's name":     func(p *tlog.Policy) { p.Witnesses[3].Name = "e" },
-		"the set's number":    func(p *tlog.Policy) { p.Set.Number++ },
-		"the set's hash":      func(p *tlog.Policy) { p.Set.Hash[0]++ },
-		"no set":              func(p *tlog.Policy) { p.Set = nil },
-		"a suspension":        suspend(5, "d"),
-		"its height":          suspend(6, "d"),
-		"a hidden suspension": func(p *tlog.Policy) { suspend(5, "d")(p); p.Suspended = nil },
+		"the channel":      func(p *tlog.Policy) { p.Origin = "c.example/b2b/0" },
+		"the quorum":       func(p *tlog.Policy) { p.Quorum = 4 },
+		"a log key":        func(p *tlog.Policy) { p.Logs[3].Key = key(p.Origin, tlog.TypeLog, 99) },
+		"a cosigning key":  func(p *tlog.Policy) { p.Witnesses[3].Key = key("c.example/d", tlog.TypeCosignature, 99) },
+		"a key's name":     func(p *tlog.Policy) { p.Witnesses[3].Key.Name = "c.example/e" },
+		"a member's name":  func(p *tlog.Policy) { p.Witnesses[3].Name = "e" },
+		"the set's number": func(p *tlog.Policy) { p.Set.Number++ },
+		"the set's hash":   func(p *tlog.Policy) { p.Set.Hash[0]++ },
+		"no set":           func(p *tlog.Policy) { p.Set = nil },
 	} {
 		p := policy()
 		change(p)
@@ -105,9 +99,8 @@ func TestFingerprint(t *testing.T) {
 	}
 
 	p := policy()
-	suspend(5, "d")(p)
 	again, err := tlog.ParsePolicy(p.Format())
-	if err != nil || again.Fingerprint() != p.Fingerprint() || len(again.Witnesses) != 3 || again.F() != 1 {
-		t.Errorf("a policy with a suspended member parses as %+v, error %v", again, err)
+	if err != nil || again.Fingerprint() != p.Fingerprint() || len(again.Witnesses) != 4 || again.F() != 1 {
+		t.Errorf("the policy parses as %+v, error %v", again, err)
 	}
 }

@@ -14,21 +14,20 @@ import (
 // Event is a log entry in JSON. [Describe] derives all fields except LogIndex from the bytes in Entry. A verifying
 // client checks those bytes and calls Describe itself.
 type Event struct {
-	LogIndex     uint64          `json:"log_index"`
-	Kind         string          `json:"kind"`  // transaction, epoch, opening, write, or the operation's name
-	Entry        []byte          `json:"entry"` // the encoded log entry, base64
-	Transaction  *Transaction    `json:"transaction,omitempty"`
-	Publication  *Publication    `json:"publication,omitempty"`
-	Change       *StatusChange   `json:"change,omitempty"` // for a lifecycle event, its effect on other entries
-	Lifecycle    *LifecycleEvent `json:"lifecycle,omitempty"`
-	Epoch        *Epoch          `json:"epoch,omitempty"`
-	Opening      *Opening        `json:"opening,omitempty"`
-	Proposal     *Proposal       `json:"proposal,omitempty"`
-	Vote         *Vote           `json:"vote,omitempty"`
-	Misbehaviour *Misbehaviour   `json:"misbehaviour,omitempty"` // Proposal is also set if it proposes a suspension
-	Call         *Call           `json:"call,omitempty"`
-	Write        *Write          `json:"write,omitempty"`
-	Batch        *BatchSlice     `json:"batch,omitempty"`
+	LogIndex    uint64          `json:"log_index"`
+	Kind        string          `json:"kind"`  // transaction, epoch, opening, write, or the operation's name
+	Entry       []byte          `json:"entry"` // the encoded log entry, base64
+	Transaction *Transaction    `json:"transaction,omitempty"`
+	Publication *Publication    `json:"publication,omitempty"`
+	Change      *StatusChange   `json:"change,omitempty"` // for a lifecycle event, its effect on other entries
+	Lifecycle   *LifecycleEvent `json:"lifecycle,omitempty"`
+	Epoch       *Epoch          `json:"epoch,omitempty"`
+	Opening     *Opening        `json:"opening,omitempty"`
+	Proposal    *Proposal       `json:"proposal,omitempty"`
+	Vote        *Vote           `json:"vote,omitempty"`
+	Call        *Call           `json:"call,omitempty"`
+	Write       *Write          `json:"write,omitempty"`
+	Batch       *BatchSlice     `json:"batch,omitempty"`
 	Registered
 	BulkRevocations []BulkRevocationEffect `json:"bulk_revocations,omitempty"` // bulk revocations that took effect, directly or by this vote
 }
@@ -223,10 +222,6 @@ func (out *Event) describeOp(op *ledger.OpEntry) error {
 		out.Kind, out.Proposal = "propose", describeProposal(a, proposer(op), op)
 	case *ledger.Vote:
 		out.Kind, out.Vote = "vote", describeVote(a, op)
-	case *ledger.Misbehaviour:
-		out.Kind = "misbehaviour"
-		out.Misbehaviour, out.Proposal, err = describeMisbehaviour(a, op)
-		return err
 	default:
 		var id ledger.OrgID
 		if e := &op.Effects; len(e.Namespaces) == 1 {

@@ -23,7 +23,6 @@ type Registered struct {
 	NamespaceChange    *NamespaceChange    `json:"namespace_change,omitempty"`
 	BulkRevocation     *BulkRevocation     `json:"bulk_revocation,omitempty"`
 	MemberSet          *MemberSet          `json:"member_set,omitempty"`
-	MemberStatus       *MemberStatusChange `json:"member_status,omitempty"`
 	Withdrawal         *Withdrawal         `json:"withdrawal,omitempty"` // of a proposal
 	CrashStatement     *CrashStatement     `json:"crash_statement,omitempty"`
 	Release            *Release            `json:"release,omitempty"`
@@ -198,8 +197,6 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.BulkRevocation = "bulk-revocation", describeBulkRevocation(a)
 	case *ledger.MemberSetChange:
 		kind, r.MemberSet = "member-set", describeMemberSet(a.Document)
-	case *ledger.MemberStatusChange:
-		kind, r.MemberStatus = "member-status", &MemberStatusChange{a.Member, a.Action.String()}
 	case *ledger.CrashStatement:
 		kind, r.CrashStatement = "crash-statement", &CrashStatement{a.Height, hex.EncodeToString(a.Block[:]), HexIDs(a.Transactions)}
 	case *ledger.Release:

@@ -51,7 +51,6 @@ func newForms() map[string]form {
 		"parameters":     new(rulesForm),
 		"admission-rule": new(ruleForm),
 		"member-set":     new(memberSetForm),
-		"member-status":  new(memberStatusForm),
 
 		"organisation-change": new(organisationChangeForm),
 		"namespace-change":    new(namespaceChangeForm),
@@ -223,28 +222,6 @@ type withdrawalForm struct {
 
 func (form *withdrawalForm) encode(f *Encoder) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: form.Proposal}), nil
-}
-
-// A memberStatusForm describes the suspension or restoration of a current member.
-type memberStatusForm struct {
-	Member string `json:"member"` // name
-	Action string `json:"action"` // suspend, restore
-}
-
-func (form *memberStatusForm) encode(f *Encoder) ([]byte, error) {
-	action, err := input.Named("action", form.Action, map[string]ledger.MemberStatusAction{"suspend": ledger.SuspendMember, "restore": ledger.RestoreMember})
-	if err != nil {
-		return nil, err
-	}
-	set, _, err := f.client.Members(f.ctx)
-	if err != nil {
-		return nil, err
-	}
-	m := set.ByName(form.Member)
-	if m == nil {
-		return nil, input.Usage(fmt.Errorf("%q is not a current member; see quorate member list", form.Member))
-	}
-	return ledger.EncodeBody(ledger.OpMemberStatus, ledger.MemberStatusChange{Member: m.Number, Action: action}), nil
 }
 
 // duration parses a duration. The empty string means zero.

@@ -125,7 +125,6 @@ type MemberSet struct {
 type Member struct {
 	Number uint64 `json:"number"`
 	Name   string `json:"name"`
-	Status string `json:"status,omitempty"` // "active" or "suspended"
 	Keys   []Key  `json:"keys"`
 }
 

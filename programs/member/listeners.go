@@ -222,11 +222,11 @@ func (f *listener) rebuildRoutes() error {
 
 // api returns the HTTP API of one channel.
 func (f *listener) api(c *Channel, n *node.Node) (_ http.Handler, err error) {
-	cfg := api.Config{Channel: c.Name, Reader: n, Submit: n, Accuser: n, Epochs: n, Contracts: n, Sealed: n, PostQuantum: n, Settler: n,
+	cfg := api.Config{Channel: c.Name, Reader: n, Submit: n, Epochs: n, Contracts: n, Sealed: n, PostQuantum: n, Settler: n,
 		Delegations: &delegations{f, c.Data, n}, Submissions: &c.submissions, Logger: f.m.cfg.Log, Changed: n.Changed,
 		Stopping: f.m.Daemon.Stopping().Done(), Capacity: f.m.Listeners.capacity, Now: f.m.cfg.Now, OCSP: f.ocspStatus}
 	if r := c.replica; r != nil {
-		cfg.Submit, cfg.Accuser, cfg.Settler, cfg.PostQuantum = r, r, r, nil
+		cfg.Submit, cfg.Settler, cfg.PostQuantum = r, r, nil
 	} else if cfg.AbsenceSigner, err = absenceSigner(f.m.cfg, c.currentRow()); err != nil {
 		return nil, err
 	}

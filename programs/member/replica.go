@@ -29,8 +29,8 @@ const replicaName = "replica"
 // resultWait is how long a replica waits for a transaction that another node has reported as final.
 const resultWait = 10 * time.Second
 
-// A replica connects a node without member keys to the nodes that it follows. It implements [ledger.Submitter],
-// api.Accuser and api.Settler.
+// A replica connects a node without member keys to the nodes that it follows. It implements [ledger.Submitter]
+// and api.Settler.
 type replica struct {
 	*node.Node // set before the replica serves clients
 	policy     *trustpolicy.Keeper
@@ -130,19 +130,6 @@ func (r *replica) confirm(ctx context.Context, id ledger.Hash, reported *ledger.
 	}
 	*reported = logged
 	return nil
-}
-
-// Accuse forwards evidence of misbehaviour.
-func (r *replica) Accuse(ctx context.Context, evidence []byte) (index uint64, err error) {
-	err = r.forward(ctx, evidence, func() error {
-		report, err := r.policy.Client().Accuse(ctx, evidence)
-		if err != nil {
-			return err
-		}
-		index = report.LogIndex
-		return r.Reached(ctx, index+1)
-	})
-	return index, err
 }
 
 // forward calls send, unless the same bytes are already being forwarded. A request that returns through a circle of

@@ -139,7 +139,7 @@ func (f *DirectoryCheck) policy(initial *ledger.MemberSet, expires int64) {
 		f.differs(bootstrap.PolicyName, "has the initial member set, but gives it the number %d", p.Set.Number)
 	case p.Set != nil && p.Set.Number > initial.Number:
 		f.note(bootstrap.PolicyName, fmt.Sprintf("is for member set %d, which was not checked", p.Set.Number))
-	case !bytes.Equal(raw, initial.PolicyUntil(log, p.Expires).Without(p.Suspended).Format()):
+	case !bytes.Equal(raw, initial.PolicyUntil(log, p.Expires).Format()):
 		f.differs(bootstrap.PolicyName, "is not the policy of the member set")
 	case p.Expires != expires:
 		f.note(bootstrap.PolicyName, "expires at another time than the initial policy, so it was renewed or edited")

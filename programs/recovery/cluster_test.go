@@ -15,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
@@ -81,9 +80,6 @@ func (c *cluster) await(what string, done func() bool) {
 func (c *cluster) finish() {
 	c.t.Helper()
 	running := c.Running()
-	for rec := range c.Node(running[0]).Records(c.ctx, record.KindMisbehaviour, nil, nil) {
-		c.t.Errorf("the log has the misbehaviour report %x", rec.Key)
-	}
 	c.Check(c.ctx, c.oracle)
 	for _, name := range running {
 		if evidence, _ := os.ReadDir(c.Dir(name) + "/evidence"); len(evidence) > 0 {

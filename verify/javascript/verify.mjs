@@ -93,11 +93,11 @@ const WRITE = row(uint(1, 1), uint(5, 5), table({ 1: uint(), 2: tstr, 3: bstr(0,
 const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
-  11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 21: flag, 22: CALL, 26: hash, 27: flag, 29: flag,
+  11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 22: CALL, 26: hash, 27: flag, 29: flag,
   28: (v) => tstr(v) && v !== "" });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
-  { 7: hash, 8: row(uint(), many(uint(), 1, 16)), 9: hash, 10: many(row(uint(), uint(), uint()), 1, 64) }));
+  { 7: hash, 9: hash, 10: many(row(uint(), uint(), uint()), 1, 64) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 40960), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
@@ -144,17 +144,12 @@ function numbered(origin) {
   const m = /^([^/]+\/[^/]+\/)(0|[1-9][0-9]{0,19})$/s.exec(origin);
   return m !== null && BigInt(m[2]) <= MAX64 ? { channel: m[1], number: BigInt(m[2]) } : { channel: origin + "\n", number: 0n };
 }
-// term parses a "# quorate:" comment line of a trust policy into terms. The line gives the policy's member set, its
-// suspended members, or the time at which the policy expires.
+// term parses a "# quorate:" comment line of a trust policy into terms. The line gives the policy's member set or
+// the time at which the policy expires.
 function term(words, terms) {
-  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*)|suspended ([0-9]+)((?: [a-z0-9-]{1,32})+))$/.exec(words.join(" "));
+  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*))$/.exec(words.join(" "));
   const name = words[2] === "member-set" ? "set" : words[2];
   need(!(name in terms), "twice");
-  if (name === "suspended") {
-    need(decimal(m[4], MAX64) > 0n, "number");
-    terms.suspended = words.length - 4;
-    return;
-  }
   if (name === "set") {
     need(decimal(m[1], MAX64) > 0n, "number");
     terms.set = m[2];
@@ -204,7 +199,7 @@ function parsePolicy(raw, now) {
     need(logs.length >= 1 && logs.length <= 32 && witnesses.length <= 16 && logs.every((l) => l.name === logs[0].name), "number");
     need(distinct([...logs, ...witnesses].map((k) => text(k.key))) && distinct(witnesses.map((k) => k.name)), "twice");
     need(witnesses.every((k) => k.type === witnesses[0].type), "two kinds");
-    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length + (terms.suspended ?? 0) };
+    return { origin: logs[0].name, logs, witnesses, quorum: quorum.k, n: witnesses.length };
   });
   need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
   need(terms.expires === undefined || now < terms.expires, "policy-expired");

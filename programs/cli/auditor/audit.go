@@ -28,7 +28,7 @@ import (
 
 func newAudit() *cobra.Command {
 	cmd := cli.Noun("audit", "Audit the log independently, and report on it",
-		newAuditFollow(), newAuditShow(), newAuditClear())
+		newAuditFollow(), newAuditShow(), newAuditClear(), newEvidence())
 	cmd.Long = `An auditor trusts no member. It keeps its own copy of the log, and validates every entry again by the rules that applied
 at the time. It compares what the nodes show, and checks the answers of their OCSP responders. See
 docs/guides/auditor/README.md for what an audit finds and how to respond.`
@@ -106,7 +106,7 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	}
 	a.cfg.Reader = reader
 	keeper, err := trustpolicy.Open(trustpolicy.Config{File: a.Policy, Copy: filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
-		Client: client.Config{Nodes: a.Nodes, Reader: reader}, CountSuspended: true, Classical: true,
+		Client: client.Config{Nodes: a.Nodes, Reader: reader}, Classical: true,
 		Log: slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return err

@@ -223,8 +223,6 @@ func eventLine(e wire.Event, name func(id string) string) string {
 		return fmt.Sprintf("%s %s  version %d", head, e.Deployment.Name, e.Deployment.Version)
 	case e.CA != nil:
 		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, name(e.CA.Owner), e.CA.Expires.Format(time.RFC3339))
-	case e.Misbehaviour != nil:
-		return fmt.Sprintf("%s member %d: %s", head, e.Misbehaviour.Member, e.Misbehaviour.What)
 	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil, e.CrashStatement != nil:
 		return fmt.Sprintf("%s %s", head, decision(e, nil))
 	case e.Opening != nil:

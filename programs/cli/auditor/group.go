@@ -9,5 +9,5 @@ import (
 
 // Group returns the commands that follow and audit the log.
 func Group() cli.Group {
-	return cli.Group{Title: "Auditors:", Commands: []*cobra.Command{newAudit(), newFollow(), newEvidence()}}
+	return cli.Group{Title: "Auditors:", Commands: []*cobra.Command{newAudit(), newFollow()}}
 }

@@ -78,9 +78,6 @@ func reportText(r *audit.Report) []byte {
 		if m.Seen != nil {
 			seen = "last cosignature seen " + date(*m.Seen)
 		}
-		if m.Suspended {
-			seen = "suspended; " + seen
-		}
 		fmt.Fprintf(&b, "- %s (number %d): %s\n", m.Name, m.Number, seen)
 	}
 
@@ -179,12 +176,6 @@ func decision(e wire.Event, names map[uint64]string) string {
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
 	case e.CrashStatement != nil:
 		return fmt.Sprintf("a quorum refused transactions that crashed the nodes at height %d: %s", e.CrashStatement.Height, strings.Join(e.CrashStatement.Transactions, ", "))
-	case e.Misbehaviour != nil:
-		line := fmt.Sprintf("%s  evidence against %s: %s", e.Misbehaviour.Time.Format(time.RFC3339), member(e.Misbehaviour.Member), e.Misbehaviour.What)
-		if e.Misbehaviour.Suspends {
-			line += "; the entry proposes to suspend the member"
-		}
-		return line
 	case e.Proposal != nil:
 		var what []string
 		for _, o := range e.Proposal.Operations {

@@ -94,25 +94,18 @@ func TestCommands(t *testing.T) {
 	run(cli.ExitYes, "member", "change", "--rotate", "ca-b", "--keys", rotated, "--out", next)
 	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, next), "cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
 
-	// member list shows the members' real keys, and a suspension.
-	if err := os.WriteFile(file, []byte(`{"operations": [{"member-status": {"member": "ca-d", "action": "suspend"}}]}`), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "Suspend", "--approve", "--json", file), &proposed)
-	for _, member := range []string{"ca-b", "ca-c"} {
-		run(cli.ExitYes, "gov", "approve", signer(member), fmt.Sprint(proposed.Proposal))
-	}
+	// member list shows the members' real keys.
 	key, _, err := input.ReadSigner(strings.TrimPrefix(signer("ca-d"), "--signer="))
 	if err != nil {
 		t.Fatal(err)
 	}
 	id := fmt.Sprintf("%x", key.KeyID())
-	table := regexp.MustCompile(`(?s)^NUMBER +NAME +STATUS .*\n1 +ca-a +active .*\n4 +ca-d +suspended [^\n]* ` + id[:8] + ` +\w+\n.*quorum 3 of 4`)
+	table := regexp.MustCompile(`(?s)^NUMBER +NAME .*\n1 +ca-a .*\n4 +ca-d [^\n]* ` + id[:8] + ` +\w+\n.*quorum 3 of 4`)
 	if out := run(cli.ExitYes, "member", "list"); !table.MatchString(out) {
 		t.Errorf("member list:\n%s", out)
 	}
 	var set governance.MemberSet
-	if decode(run(cli.ExitYes, "member", "list", "--json"), &set); set.Quorum != 3 || set.Members[3].Status != "suspended" || set.Members[3].Keys[5].ID != id {
+	if decode(run(cli.ExitYes, "member", "list", "--json"), &set); set.Quorum != 3 || set.Members[3].Keys[5].ID != id {
 		t.Errorf("member list --json: %+v", set)
 	}
 

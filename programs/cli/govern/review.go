@@ -27,18 +27,13 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]governance.Key, err
 	names := newNamer(s.cmd.Context(), s.client, x.Operations...)
 	lines := make([]string, len(x.Operations))
 	for i, o := range x.Operations {
-		if lines[i] = describeOperation(o, names.name); o.MemberStatus != nil {
-			lines[i] += " (" + s.member(o.MemberStatus.Member) + ")"
-		}
+		lines[i] = describeOperation(o, names.name)
 	}
 	if names.err != nil {
 		return nil, names.err
 	}
 	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s", p.Proposal.LogIndex, x.Time.Format(time.RFC3339), s.proposer(x.Member, x.By), x.Title)
 	fmt.Fprintf(w, "digest    %s\n", x.Digest)
-	if f := p.Proposal.Misbehaviour; f != nil {
-		cli.PrintLine(w, "report    %s: %s; verify it with quorate evidence show %d", s.member(f.Member), f.What, p.Proposal.LogIndex)
-	}
 	fmt.Fprintf(w, "expires   %s\n", x.Expires.Format(time.RFC3339))
 	if x.Delay > 0 {
 		fmt.Fprintf(w, "delay     %s between approval and effect\n", cli.Milliseconds(x.Delay))
@@ -155,8 +150,6 @@ func describeOperation(o wire.Operation, name nameFunc) string {
 	case o.BulkRevocation != nil:
 		x := o.BulkRevocation
 		return fmt.Sprintf("bulk revocation of %s %s from log index %d on, reason %s", x.Scope, name(x.Target), x.From, x.Reason)
-	case o.MemberStatus != nil:
-		return fmt.Sprintf("%s member %d", o.MemberStatus.Action, o.MemberStatus.Member)
 	case o.Release != nil:
 		return "release of organisation " + name(o.Release.Organisation) + " from quarantine"
 	case o.Withdrawal != nil:

@@ -94,11 +94,8 @@ func (s *session) loadProposal(index uint64) (*wire.ProposalPage, error) {
 	return p, s.loadMembers()
 }
 
-// member returns a member's name, or its number if it has left. Number 0 is the proposer of automatic suspensions.
+// member returns a member's name, or its number if it has left.
 func (s *session) member(n uint64) string {
-	if n == 0 {
-		return "a misbehaviour report"
-	}
 	if m := s.set.ByNumber(n); m != nil {
 		return m.Name
 	}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,8 +44,6 @@ func newPolicyUpdate() *cobra.Command {
 		Short: "Update a trust policy to the current member set, and extend its expiry",
 		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set signed the next
 one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
-
-The new policy does not count the cosignatures of members that are suspended now.
 
 The policy also moves to the channel's newest log. After a leader misbehaves, the members seal the log and continue the
 same tree under the next log number. quorate accepts a policy with any log number, but other C2SP tools need the updated
@@ -119,7 +116,6 @@ type shownPolicy struct {
 	PostQuantum bool          `json:"post_quantum,omitempty"`
 	Quorum      int           `json:"quorum"`
 	Members     []shownMember `json:"members"`
-	Suspended   []string      `json:"suspended,omitempty"` // members whose cosignatures do not count
 	Expires     time.Time     `json:"expires,omitzero"`
 	Removed     []shownMember `json:"removed,omitempty"` // keys that an update removed
 	Added       []shownMember `json:"added,omitempty"`   // keys that an update added
@@ -140,9 +136,6 @@ func showPolicy(p *tlog.Policy) *shownPolicy {
 	}
 	if p.Set != nil {
 		shown.MemberSet = &p.Set.Number
-	}
-	if p.Suspended != nil {
-		shown.Suspended = p.Suspended.Members
 	}
 	if p.Expires != 0 {
 		shown.Expires = time.Unix(p.Expires, 0).UTC()
@@ -178,12 +171,9 @@ func printPolicy(w io.Writer, p *shownPolicy) error {
 	if p.PostQuantum {
 		fmt.Fprintln(w, "kind         post-quantum (ML-DSA-44)")
 	}
-	fmt.Fprintf(w, "quorum       %d of %d\n", p.Quorum, len(p.Members)+len(p.Suspended))
+	fmt.Fprintf(w, "quorum       %d of %d\n", p.Quorum, len(p.Members))
 	for _, m := range p.Members {
 		fmt.Fprintf(w, "member       %s\n", m.Name)
-	}
-	if p.Suspended != nil {
-		fmt.Fprintf(w, "suspended    %s\n", strings.Join(p.Suspended, ", "))
 	}
 	_, err := fmt.Fprintf(w, "expires      %s\n", expires)
 	return err
@@ -197,7 +187,7 @@ func newPolicyShow() *cobra.Command {
 		Long: `Show a trust policy's member set, its fingerprint and its expiry time. A member gives this fingerprint to anyone who
 creates a first policy. It uses a channel that does not depend on a node, such as a letter, a call or its web site.
 
-The fingerprint is computed from the channel, the member set, the suspended members, the keys and the quorum. It does
+The fingerprint is computed from the channel, the member set, the keys and the quorum. It does
 not cover the expiry or the log number, which differ between copies. quorate policy verify also checks the expiry.`,
 		Example: "  quorate policy show --policy q/policy",
 	}

@@ -80,11 +80,11 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
     {10: uint(), 13: uint()}, {
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
-        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 21: FLAG, 22: CALL, 26: HASH, 27: FLAG, 29: FLAG,
+        20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 22: CALL, 26: HASH, 27: FLAG, 29: FLAG,
         28: lambda v: TEXT(v) and v != ""})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
-                                          {7: HASH, 8: row(uint(), many(uint(), 1, 16)), 9: HASH, 10: many(row(uint(), uint(), uint()), 1, 64)}))
+                                          {7: HASH, 9: HASH, 10: many(row(uint(), uint(), uint()), 1, 64)}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 
@@ -125,8 +125,7 @@ def numbered(origin):
 
 note_key_id = lambda name, typed: sha256(name.encode(), b"\n", typed)[:4]
 URL = r"(?=.{1,512}$)https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!\"$-~]*)?"
-ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20})|%s)"
-TERM %= "suspended ([1-9][0-9]{0,19})((?: [a-z0-9-]{1,32})+)"
+ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20}))"
 
 
 @otherwise("bad-policy")
@@ -142,8 +141,8 @@ def parse_policy(data, now, bad="bad-policy"):
     terms = {3: 2**63}
     for line in filter(re.compile(rb"(?i)[ \t]*#[# \t]*quorate:").match, data.split(b"\n")):
         term = re.fullmatch(TERM, " ".join(re.findall("[^ \t]+", line.decode())))
-        need(int(term[1] or term[4] or 1) < 2**64 and terms.get(term.lastindex, 2**63) == 2**63, bad)  # check
-        terms[term.lastindex] = term[2] or term[5] or calendar.timegm(time.strptime(term[3], ISO))
+        need(int(term[1] or 1) < 2**64 and terms.get(term.lastindex, 2**63) == 2**63, bad)  # check
+        terms[term.lastindex] = term[2] or calendar.timegm(time.strptime(term[3], ISO))
         need(not term[3] or terms[3] > 0 and time.strftime(ISO, time.gmtime(terms[3])) == term[3], bad)  # check
     logs, witnesses, groups, chosen, keywords = [], [], [], [], "log witness group quorum all any none".split()
     quorums = {**dict.fromkeys(keywords), "none": (0, [])}
@@ -171,7 +170,6 @@ def parse_policy(data, now, bad="bad-policy"):
     need(len({x[0] for x in logs}) == 1, bad)  # check
     need(len({len(x[2]) for x in witnesses}) <= 1, bad)  # check
     need(len({x[0] for x in witnesses}) == n and len({x[2] for x in keys}) == len(keys), bad)  # check
-    n += len(terms.get(5, "").split())  # Suspended members are not witnesses.
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
     need(now < terms[3], "policy-expired")  # check
     return logs, witnesses, q

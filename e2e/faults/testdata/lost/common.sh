@@ -46,9 +46,8 @@ publish() {
 }
 revoke() { quorate revoke --signer q/orgs/acme/admin-1.key "$1/cert.pem"; }
 
-# clean checks that no member is accused of misbehaviour. It then stops the nodes and checks their directories.
+# clean stops the nodes, and checks that their directories are intact and hold no evidence of misbehaviour.
 clean() {
-	says '"records": ?\[\]' curl -sf "${URL[a]}/v1/main/records/z"
 	crash a b c d
 	for m in a b c d; do
 		quorate fsck --deep "$(config $m)"

@@ -12,12 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Operations that deal with misbehaving members.
-const (
-	OpMisbehaviour Op = 79 // signed by any key that may sign transactions, or by a member's block key
-	OpMemberStatus Op = 80 // only in a proposal, including the one that a report opens
-)
-
 // ContradictionKind is the type of the two statements in a [Contradiction].
 type ContradictionKind uint64
 
@@ -66,44 +60,6 @@ type Contradiction struct {
 // MaxContradiction is the maximum size of an encoded Contradiction, in bytes.
 const MaxContradiction = 8_192
 
-// MaxMisbehaviourReports is the maximum number of misbehaviour reports that the log accepts about one member. Without a
-// limit, anyone with the member's key could fill the log with contradictions.
-const MaxMisbehaviourReports = 64
-
-// MisbehaviourProposalLifetime is how long the members may vote on the suspension that a report proposes.
-const MisbehaviourProposalLifetime Millis = 7 * 24 * 60 * 60 * 1000
-
-// A Misbehaviour is a misbehaviour report. It records a contradiction on the log.
-type Misbehaviour struct {
-	Evidence []byte `cbor:"1,keyasint"` // an encoded Contradiction
-}
-
-// MemberStatusAction says whether a [MemberStatusChange] suspends or restores a member.
-type MemberStatusAction uint64
-
-const (
-	SuspendMember MemberStatusAction = 1
-	RestoreMember MemberStatusAction = 2
-)
-
-func (a MemberStatusAction) String() string {
-	switch a {
-	case SuspendMember:
-		return "suspend"
-	case RestoreMember:
-		return "restore"
-	}
-	return fmt.Sprintf("action %d", uint64(a))
-}
-
-// MemberStatusChange suspends or restores a member by vote. A suspended member cannot lead blocks or take part in
-// governance decisions. It remains in the member set, but a trust policy that is issued during the suspension does not
-// count its cosignatures.
-type MemberStatusChange struct {
-	Member uint64             `cbor:"1,keyasint"` // the member's number
-	Action MemberStatusAction `cbor:"2,keyasint"`
-}
-
 // A Fact is the misbehaviour that a contradiction proves. Contradictions that prove the same Fact are duplicates.
 type Fact struct {
 	Kind    ContradictionKind `cbor:"1,keyasint"`
@@ -121,8 +77,7 @@ func (f *Fact) ID() Hash {
 	return sha256.Sum256(append([]byte("quorate/finding/1\n"), Encode(f)...))
 }
 
-// String describes the fact. The text is part of the ledger's state, through the title that [Fact.Suspension] builds,
-// so changing it changes the protocol.
+// String describes the fact.
 func (f *Fact) String() string {
 	switch {
 	case f.Kind == TwoHeaders:
@@ -133,23 +88,6 @@ func (f *Fact) String() string {
 		return fmt.Sprintf("it voted for two openings of log %d", f.Log)
 	}
 	return fmt.Sprintf("it voted for two headers at height %d of log %d", f.Height, f.Log)
-}
-
-// Suspension returns the proposal to suspend the member, which a report opens implicitly. digest is the SHA-256 of the
-// report's operation body, and time is the block time. The proposal can therefore be rebuilt from the report's log
-// entry.
-func (f *Fact) Suspension(digest Hash, time Millis) *Propose {
-	return &Propose{Title: fmt.Sprintf("Suspend member %d: %v", f.Member, f), Expires: time + MisbehaviourProposalLifetime, Nonce: [16]byte(digest[:16]),
-		Bodies: [][]byte{EncodeBody(OpMemberStatus, MemberStatusChange{Member: f.Member, Action: SuspendMember})}}
-}
-
-// MemberStatus records a member's misbehaviour reports and whether it is suspended. Its key is the u64 member number. A
-// member without reports or decisions about it has no such record.
-type MemberStatus struct {
-	Reports   uint64 `cbor:"1,keyasint"`
-	Suspended bool   `cbor:"2,keyasint,omitempty"`
-	Proposal  uint64 `cbor:"3,keyasint,omitempty"` // log index of the proposal that last changed Suspended
-	Height    uint64 `cbor:"4,keyasint,omitempty"` // height at which that proposal took effect
 }
 
 // Contradict builds a contradiction from two encoded headers or votes. It does not check them.
@@ -185,16 +123,6 @@ func ParseContradiction(raw []byte) (*Contradiction, error) {
 	return &c, nil
 }
 
-// Fact returns the fact that c claims to prove, without verifying any signature. The fact's Member is not set, and for
-// checkpoints neither is its Key.
-func (c *Contradiction) Fact() (*Fact, error) {
-	k, err := c.alleged()
-	if err != nil {
-		return nil, err
-	}
-	return &k.fact, nil
-}
-
 // Check verifies that a member of one of the given sets signed both statements for this channel, and returns the proven
 // fact. The sets may include past member sets.
 func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.Error) {
@@ -206,7 +134,7 @@ func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.E
 	if k.channel != (Hash{}) && k.channel != channel {
 		return nil, reason.New(reason.EvidenceOfNobody, "it belongs to another channel")
 	}
-	tried := map[Hash]bool{} // A key is in many sets, and the report's weight pays for trying it once.
+	tried := map[Hash]bool{} // A key is in many sets.
 	for _, set := range sets {
 		for i := range set.Members {
 			m := &set.Members[i]
@@ -374,20 +302,6 @@ func (c *Contradiction) differ(a, b tlog.Checkpoint) error {
 	}
 	if err := tlog.VerifyConsistency(c.Consistency, a.Size, b.Size, *c.Root, b.Root); err != nil {
 		return notContradictory("invalid consistency proof: %v", err)
-	}
-	return nil
-}
-
-func (a *Misbehaviour) check() error {
-	if len(a.Evidence) == 0 || len(a.Evidence) > MaxContradiction {
-		return fmt.Errorf("invalid evidence size: %d bytes", len(a.Evidence))
-	}
-	return nil
-}
-
-func (a *MemberStatusChange) check() error {
-	if a.Member == 0 || a.Action < SuspendMember || a.Action > RestoreMember {
-		return fmt.Errorf("invalid member number or action: member %d, %v", a.Member, a.Action)
 	}
 	return nil
 }
