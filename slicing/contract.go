@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,11 +24,6 @@ import (
 
 // Name is the name under which the contract is deployed.
 const Name = "slicing"
-
-// Source is the contract's source text.
-//
-//go:embed slicing.star
-var Source string
 
 // The roles that the owner of a PLMN gives to its service keys.
 const (

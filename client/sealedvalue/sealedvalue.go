@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	_ "embed"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -25,11 +24,6 @@ import (
 
 // Contract is the name of the standard contract that has the encryption keys and the values.
 const Contract = "sealed-values"
-
-// Source is the contract's source text.
-//
-//go:embed sealed-values.star
-var Source string
 
 // MaxContent is the size limit of a value's content, in bytes.
 const MaxContent = 4 << 20

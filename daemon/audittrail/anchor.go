@@ -2,7 +2,6 @@ package audittrail
 
 import (
 	"context"
-	_ "embed" // for Source
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,11 +16,6 @@ import (
 
 // Contract is the name of the standard contract that holds the anchors.
 const Contract = "audit"
-
-// Source is the Starlark source of Contract.
-//
-//go:embed audit.star
-var Source string
 
 // The contract's limits.
 const (

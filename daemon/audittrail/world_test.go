@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -50,7 +51,7 @@ type world struct {
 
 func newWorld(t *testing.T, db *sql.DB) *world {
 	w := &world{t: t, db: db, ledger: contracttest.New()}
-	code, err := starlark.New().Load([]byte(audittrail.Source))
+	code, err := starlark.New().Load([]byte(standard.Audit))
 	testkit.Check(t, err)
 	testkit.Check(t, w.ledger.Deploy(audittrail.Contract, code, nil))
 	w.ledger.Organisation("op", "operator")

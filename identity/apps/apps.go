@@ -3,7 +3,6 @@ package apps
 
 import (
 	"context"
-	_ "embed"
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
@@ -14,11 +13,6 @@ import (
 
 // Contract is the name under which the contract is deployed.
 const Contract = "apps"
-
-// Source is the contract's Starlark source.
-//
-//go:embed apps.star
-var Source string
 
 // work is the work limit of a call. It is enough for the longest id, name and origin.
 const work = 40_000

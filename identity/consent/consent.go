@@ -6,7 +6,6 @@ package consent
 
 import (
 	"context"
-	_ "embed"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -16,11 +15,6 @@ import (
 
 // Contract is the name under which the contract is deployed.
 const Contract = login.ConsentContract
-
-// Source is the contract's Starlark source.
-//
-//go:embed consent.star
-var Source string
 
 // Refusal codes of the contract that callers handle. See registry.Refused.
 const (

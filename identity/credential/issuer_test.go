@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -34,7 +35,7 @@ func (w *world) now() time.Time { return noon().Add(w.ahead) }
 
 func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
 	w := &world{t: t, ledger: registrytest.New(t)}
-	w.ledger.Deploy(t, Contract, Source)
+	w.ledger.Deploy(t, Contract, standard.Credentials)
 	cfg := Config{DB: db, Secrets: secretstest.Open(t, db),
 		Ledger: w.ledger.Operator("op-one"), URL: issuerURL, ListSize: listSize, Now: w.now}
 	w.persons = testkit.Must(person.New(person.Config{DB: db, Ledger: cfg.Ledger, Consortium: "test"}))

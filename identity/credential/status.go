@@ -7,7 +7,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/sha256"
-	_ "embed"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -27,11 +26,6 @@ import (
 
 // Contract is the name under which the contract is deployed. Its keys are the short names of operators.
 const Contract = "credentials"
-
-// Source is the contract's Starlark source.
-//
-//go:embed credentials.star
-var Source string
 
 // refusedChanged is the contract's refusal of a record whose version is not the next one.
 const refusedChanged = 3

@@ -9,7 +9,6 @@ package disclosure
 import (
 	"bytes"
 	"crypto/sha256"
-	_ "embed"
 	"fmt"
 	"slices"
 	"time"
@@ -21,11 +20,6 @@ import (
 
 // Contract is the name under which the contract is deployed.
 const Contract = "disclosure"
-
-// Source is the contract's Starlark source.
-//
-//go:embed disclosure.star
-var Source string
 
 // Path is where the app's operator takes an Opening by POST and returns an Answer, below its issuer URL.
 const Path = "/disclosure"

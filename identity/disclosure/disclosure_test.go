@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -39,7 +40,7 @@ func TestResultCountsOnlyForItsAuthor(t *testing.T) {
 
 func TestUnknownAndExpiredRequests(t *testing.T) {
 	c := registrytest.New(t)
-	c.Deploy(t, Contract, Source)
+	c.Deploy(t, Contract, standard.Disclosure)
 	operator, now := c.Operator("op-one"), time.Now()
 	_, err := Lookup(t.Context(), operator, strings.Repeat("0", 32))
 	if code, _ := reason.CodeOf(err); code != reason.UnknownDisclosure {

@@ -4,7 +4,6 @@ package endpoints
 
 import (
 	"context"
-	_ "embed"
 	"encoding/json"
 	"fmt"
 
@@ -16,11 +15,6 @@ import (
 
 // Name is the name under which the contract is deployed. Its keys are the short names of organisations.
 const Name = "endpoints"
-
-// Source is the contract's source text.
-//
-//go:embed endpoints.star
-var Source string
 
 // A Record is what one organisation has published: at most 16 services and 8 keys, each sorted by id. Services and keys
 // share one space of ids, which have 1 to 64 letters, digits, "-", "_" or ".".

@@ -31,6 +31,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -77,7 +78,7 @@ func (w *world) advance(d time.Duration) { w.locked(func() { w.now = w.now.Add(d
 
 func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 	w := &world{t: t, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC), active: []string{"op-one", "op-two"}}
-	w.ledger.Deploy(t, Contract, Source)
+	w.ledger.Deploy(t, Contract, standard.Match)
 	server := httptest.NewUnstartedServer(w)
 	server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	server.StartTLS()

@@ -17,7 +17,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"database/sql"
-	_ "embed"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -39,11 +38,6 @@ import (
 
 // Contract is the name under which the contract is deployed.
 const Contract = "match"
-
-// Source is the contract's Starlark source.
-//
-//go:embed match.star
-var Source string
 
 const (
 	callWork      = 20_000          // the work limit of a call of the contract

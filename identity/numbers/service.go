@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
-	_ "embed"
 	"errors"
 	"fmt"
 	"time"
@@ -27,11 +26,6 @@ const (
 	keyPrefix   = "key/"
 	countPrefix = "count/"
 )
-
-// Source is the contract's Starlark source.
-//
-//go:embed numbers.star
-var Source string
 
 // Config configures a Service. All fields are required.
 type Config struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -22,7 +23,7 @@ func (o *operator) complete() *operator {
 	ctx, cfg := o.t.Context(), o.withTrail().cfg
 	cfg.Brand = pages.Brand{Name: "Example Mobile", HelpURL: "https://help.example/"}
 	o.Provider = testkit.Must(New(ctx, cfg))
-	o.ledger.Deploy(o.t, credential.Contract, credential.Source)
+	o.ledger.Deploy(o.t, credential.Contract, standard.Credentials)
 	o.ServeWallets(testkit.Must(credential.NewIssuer(credential.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Persons: cfg.Persons,
 		URL: cfg.Issuer, Trail: cfg.Trail, Now: o.now})))
 	o.current.Store(o.Provider)

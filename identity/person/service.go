@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	_ "embed"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,11 +26,6 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
-
-// Source is the Starlark source of the standard contract login.PersonsContract.
-//
-//go:embed persons.star
-var Source string
 
 // Refusal codes of the persons contract.
 const (

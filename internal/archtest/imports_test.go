@@ -56,8 +56,8 @@ var importRules = []struct {
 	{[]string{"programs/cli"}, []string{"programs/member", "ledger/state", "github.com/cockroachdb/pebble/..."}, transitive,
 		"every program links the command frame"},
 	{[]string{"cmd/quorate-gateway"}, []string{"ledger/node", "ledger/state", "daemon/store"}, transitive, "an exposed machine runs little code"},
-	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "programs/operator"}, transitive,
-		"the machine with a member's keys runs no operator's service"},
+	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "identity/person", "slicing/...",
+		"programs/operator"}, transitive, "the machine with a member's keys runs no operator's service"},
 
 	{[]string{"cmd/quorate", "cmd/quorate-node", "cmd/quorate-gateway"}, []string{"ledger/ledgertest/...", "internal/testkit", "internal/testtier"}, transitive, "the product contains no test code"},
 	{[]string{"ledger/ledgertest"}, []string{"ledger/node"}, transitive, "tests of pure packages should build quickly"},

@@ -31,6 +31,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/policies/standard"
 )
 
 // DefaultGenesis is the genesis file that "quorate up" and "quorate bootstrap" use without --genesis.
@@ -274,7 +275,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledge
 		}
 	}
 	if g.StandardContracts {
-		if f.Contracts, err = genesisContracts(standardContracts()); err != nil {
+		if f.Contracts, err = genesisContracts(standard.All()); err != nil {
 			return nil, nil, nil, err
 		}
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/policies/standard"
 )
 
 func TestGenesisDeploysContracts(t *testing.T) {
-	for _, bad := range []standardContract{{"a", "def (", nil}, {"a", starlark.Example, map[string]any{"undeclared": 1}}} {
-		if _, err := genesisContracts([]standardContract{bad}); err == nil {
-			t.Errorf("%.20q with parameters %v is accepted", bad.source, bad.parameters)
+	for _, bad := range []string{"def (", starlark.Example + "\nPARAMETERS = parameters(needed = int)\n"} {
+		if _, err := genesisContracts([]standard.Contract{{Name: "a", Source: bad}}); err == nil {
+			t.Errorf("%.20q is accepted", bad)
 		}
 	}
 	g, err := ReadGenesisFile("", 1)
@@ -26,7 +27,7 @@ func TestGenesisDeploysContracts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parking, err := genesisContracts([]standardContract{{"parking", starlark.Example, nil}})
+	parking, err := genesisContracts([]standard.Contract{{Name: "parking", Source: starlark.Example}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func TestGenesisDeploysContracts(t *testing.T) {
 }
 
 func TestIsStandard(t *testing.T) {
-	contracts, err := genesisContracts(standardContracts()[:1])
+	contracts, err := genesisContracts(standard.All()[:1])
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/scenariotest"
 )
@@ -55,7 +56,7 @@ func TestGateway(t *testing.T) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		m := openMarket(s)
 		defer m.close()
-		s.Deploy(consent.Contract, consent.Source, nil)
+		s.Deploy(consent.Contract, standard.Consent, nil)
 		alice, hers := m.consentTo()
 		_, his := m.consentTo()
 		data := []byte("cell\n4711\n")

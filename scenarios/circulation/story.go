@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -136,7 +137,7 @@ func example(s *scenarios.Stage, readings []byte) []byte {
 }
 
 func underConsent(m *market) {
-	m.Deploy(consent.Contract, consent.Source, nil)
+	m.Deploy(consent.Contract, standard.Consent, nil)
 	start := m.NextDay()
 	m.SetTime(start)
 	person, id := m.consentTo()

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 )
@@ -38,7 +39,7 @@ func NewMemory() *Memory {
 		"bolt-sensors": "vendor", "regulator": "regulator"} {
 		m.Host.Organisation(org, kind)
 	}
-	if err := m.Deploy(context.Background(), sealedvalue.Contract, sealedvalue.Source, nil); err != nil {
+	if err := m.Deploy(context.Background(), sealedvalue.Contract, standard.SealedValues, nil); err != nil {
 		panic(err) // The source is a constant.
 	}
 	return m

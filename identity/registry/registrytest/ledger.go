@@ -12,14 +12,13 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/apps"
-	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/numbers"
-	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -40,8 +39,8 @@ type Consortium struct {
 func New(t testing.TB) *Consortium {
 	c := &Consortium{ledger: contracttest.New(), roles: map[[32]byte][]string{}}
 	for name, source := range map[string]string{
-		login.PersonsContract: person.Source, apps.Contract: apps.Source, login.ConsentContract: consent.Source,
-		numbers.Contract: numbers.Source,
+		login.PersonsContract: standard.Persons, apps.Contract: standard.Apps, login.ConsentContract: standard.Consent,
+		numbers.Contract: standard.Numbers,
 	} {
 		c.Deploy(t, name, source)
 	}
