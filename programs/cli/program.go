@@ -44,4 +44,5 @@ func setUpRoot(root *cobra.Command) {
 	root.Version = thisBuild().String()
 	root.SetVersionTemplate("{{.Version}}")
 	root.SetFlagErrorFunc(FlagError)
+	setUpHelp(root)
 }

@@ -39,21 +39,12 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
   quorate submit --signer /tmp/q/orgs/acme-cells/line.key dev1/cert.pem`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return input.Usage(fmt.Errorf("there is no command %q; see quorate --help", args[0]))
+				return noCommand(cmd, args)
 			}
 			return input.Usage(errors.New("a command is missing; see quorate --help"))
 		},
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	root.SetHelpCommand(&cobra.Command{Use: "help [command]", Short: "Help about a command",
-		RunE: func(_ *cobra.Command, words []string) error {
-			cmd, rest, err := root.Find(words)
-			if err != nil || len(rest) > 0 {
-				return input.Usage(fmt.Errorf("there is no command %q; see quorate --help", strings.Join(words, " ")))
-			}
-			return cmd.Help()
-		}})
-	setUpRoot(root)
 	for _, g := range groups {
 		root.AddGroup(&cobra.Group{ID: g.Title, Title: g.Title})
 		for _, cmd := range g.Commands {
@@ -62,6 +53,13 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
 		}
 	}
 	root.AddCommand(newContext(), newVersion())
+	return Root(root)
+}
+
+// Root completes the root command of a program, which must already have its subcommands. It adds help, completion,
+// --version, and the defaults from the environment and from saved contexts.
+func Root(root *cobra.Command) *cobra.Command {
+	setUpRoot(root)
 	completeFlags(root)
 	describeDefaults(root)
 	root.InitDefaultCompletionCmd()
@@ -70,9 +68,9 @@ unknown or stale, or interrupted); 4 no node answered, or all were busy.`,
 			cmd.Args, cmd.RunE = Args(cobra.NoArgs), func(cmd *cobra.Command, _ []string) error {
 				return input.Usage(fmt.Errorf("a shell is missing; see %s --help", cmd.CommandPath()))
 			}
-			cmd.Example = "  source <(quorate completion bash)"
+			cmd.Example = "  source <(" + cmd.CommandPath() + " bash)"
 			for _, shell := range cmd.Commands() {
-				shell.Example = "  quorate completion " + shell.Name()
+				shell.Example = "  " + shell.CommandPath()
 			}
 		}
 	}
@@ -135,11 +133,6 @@ func Durations(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// NoCommand returns the usage error for an unknown subcommand.
-func NoCommand(of *cobra.Command, word string) error {
-	return input.Usage(fmt.Errorf("there is no command %q; see %s --help", strings.TrimPrefix(of.CommandPath()+" ", "quorate ")+word, of.CommandPath()))
-}
-
 // Args wraps cobra's argument checks as usage errors.
 func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, a []string) error {
@@ -148,7 +141,7 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 			return err
 		}
 		if cmd.HasSubCommands() && len(a) > 0 {
-			return NoCommand(cmd, a[0])
+			return noCommand(cmd, a)
 		}
 		return input.Usage(fmt.Errorf("%w: %s; see %s --help", err, strings.TrimSuffix(cmd.UseLine(), " [flags]"), cmd.CommandPath()))
 	}
@@ -167,8 +160,8 @@ func Needs(flags map[string]string) error {
 // FlagError turns a flag parser's error into a usage error.
 func FlagError(cmd *cobra.Command, err error) error {
 	// Report the unknown subcommand rather than its flags.
-	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
-		return NoCommand(cmd, words[0])
+	if unknown := unknownCommand(cmd); unknown != nil {
+		return unknown
 	}
 	return input.Usage(fmt.Errorf("%w; see %s --help", err, cmd.CommandPath()))
 }

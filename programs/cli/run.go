@@ -45,7 +45,7 @@ func Main(root *cobra.Command) int {
 	out := &stickyWriter{w: os.Stdout}
 	root.SetOut(out)
 	root.SetIn(&interruptibleReader{ctx: ctx, in: os.Stdin})
-	err := root.ExecuteContext(ctx)
+	err := execute(ctx, root)
 	if out.err != nil && (err == nil || errors.Is(err, out.err)) {
 		err = input.Usage(fmt.Errorf("cannot write the output: %w", out.err))
 	}
@@ -54,6 +54,15 @@ func Main(root *cobra.Command) int {
 		fmt.Fprintln(os.Stderr, root.Name()+": "+text)
 	}
 	return code
+}
+
+// execute runs root. A request for the help of an unknown command is an error, which cobra's help cannot return.
+func execute(ctx context.Context, root *cobra.Command) error {
+	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil && cmd.Flags().Changed("help") {
+		return unknownCommand(cmd)
+	}
+	return err
 }
 
 // stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with 0. It
@@ -151,8 +160,12 @@ func ExitCode(err error) (code int, quiet bool) {
 }
 
 // Message returns an error's text for the terminal, followed by the explanation of its reason code if it has one.
+// An unknown command is followed by suggestions.
 func Message(err error) string {
 	text := Printable(err.Error())
+	if unknown, ok := errors.AsType[*noCommandError](err); ok {
+		return text + unknown.hint()
+	}
 	if c, ok := reason.CodeOf(err); ok {
 		return text + "\n  " + reason.Of(c).Sentence
 	}
@@ -166,7 +179,7 @@ func Execute(ctx context.Context, root *cobra.Command, args ...string) (code int
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(out)
-	code, last := exitStatus(root.ExecuteContext(ctx), false)
+	code, last := exitStatus(execute(ctx, root), false)
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	return code, text.String() + last
