@@ -1,7 +1,7 @@
 # Common tasks. deploy/README.md describes the release, the package and the container image.
 
 DIST ?= dist
-PROGRAMS = quorate quorate-node quorate-gateway
+PROGRAMS = quorate quorate-node quorate-gateway quorate-scenarios
 VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' programs/cli/version.go)
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SBOM ?= go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0

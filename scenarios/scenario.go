@@ -27,7 +27,7 @@ type Scenario struct {
 	Summary string // one line for the help, without a full stop
 	// Contracts maps the name under which a contract must be deployed to its source.
 	Contracts map[string]string
-	// Commands returns the adapter's subcommands of "quorate scenario NAME".
+	// Commands returns the adapter's subcommands of "quorate-scenarios NAME".
 	Commands func(CLI) []*cobra.Command
 	// Story deploys the contracts and runs the worked example with generated data. It checks every number that it
 	// prints, and ends by showing that a revoked signer is stopped. It is both the demo and the end-to-end test.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
@@ -30,7 +31,8 @@ type flagRule struct {
 
 // withoutJSON matches the commands that have no result to print as JSON: daemons, demonstrations, and those that print
 // the source of a contract.
-var withoutJSON = regexp.MustCompile(`^quorate (up|node|serve|gateway|batch station|slice gate|demo \w+|scenario \w+ contract)$`)
+var withoutJSON = regexp.MustCompile(
+	`^quorate( (up|node|serve|gateway|batch station|slice gate|demo \w+)|-scenarios \w+ (demo|contract))$`)
 
 // table returns the cells of the table below a heading of a Markdown page, without its header.
 func table(page, heading string) (rows [][]string) {
@@ -106,13 +108,14 @@ func commands(cmd *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// violations returns the ways in which the commands below root break the grammar, and the grammar's unused words.
+// violations returns the ways in which the commands below root and those of the scenarios break the grammar,
+// and the grammar's unused words.
 func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
 	fail := func(cmd *cobra.Command, format string, args ...any) {
 		problems = append(problems, cmd.CommandPath()+": "+fmt.Sprintf(format, args...))
 	}
 	uses := map[string]int{}
-	for _, cmd := range commands(root) {
+	for _, cmd := range append(commands(root), commands(scenario.Program())...) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := "--" + f.Name
 			rule, shared := g.flags[name]

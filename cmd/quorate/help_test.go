@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
@@ -33,4 +34,5 @@ func TestHelp(t *testing.T) {
 		}
 	}
 	look(tree.New())
+	look(scenario.Program())
 }

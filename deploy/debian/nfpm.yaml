@@ -12,7 +12,7 @@ description: |
   public key infrastructure on a consortium ledger
   Devices issue their own certificates, and the members of a consortium validate
   and cosign them. This package contains the member node, the operator service,
-  the gateway and the command-line client.
+  the gateway, the application scenarios and the command-line client.
 depends:
   - libc6 (>= 2.34)
   - systemd | systemd-sysusers
@@ -27,6 +27,7 @@ contents:
   - {src: "${BIN}/quorate", dst: /usr/bin/quorate, expand: true, file_info: &program {mode: 0o755}}
   - {src: "${BIN}/quorate-node", dst: /usr/bin/quorate-node, expand: true, file_info: *program}
   - {src: "${BIN}/quorate-gateway", dst: /usr/bin/quorate-gateway, expand: true, file_info: *program}
+  - {src: "${BIN}/quorate-scenarios", dst: /usr/bin/quorate-scenarios, expand: true, file_info: *program}
   - {src: "${STAGE}/man/*.gz", dst: /usr/share/man/man1/, expand: true, file_info: &data {mode: 0o644}}
   - {src: "${STAGE}/bash", dst: /usr/share/bash-completion/completions/quorate, expand: true, file_info: *data}
   - {src: "${STAGE}/zsh", dst: /usr/share/zsh/vendor-completions/_quorate, expand: true, file_info: *data}

@@ -36,7 +36,10 @@ const (
 
 // execute runs a command against the world's first node.
 func (w *world) execute(ctx context.Context, args ...string) (code int, output string) {
-	root := cli.NewRoot(auditor.Group(), slice.Group(), scenario.Group())
+	root := cli.NewRoot(auditor.Group(), slice.Group())
+	if args[0] == "quorate-scenarios" {
+		root, args = scenario.Program(), args[1:]
+	}
 	return cli.Execute(ctx, root, append(args, "--node", w.Nodes[0], "--policy", w.Policy)...)
 }
 
@@ -72,8 +75,8 @@ func TestMetrics(t *testing.T) {
 	t.Setenv("STATE_DIRECTORY", t.TempDir()) // for the adapter's trust policy
 	w := newWorld(t, 1)
 	w.start(daemon.Settings{})
-	portal := []string{"scenario", "cloud", "serve", "--listen", "127.0.0.1:0", "--orders", t.TempDir(), "--meter", strings.Repeat("00", 32),
-		"--signer", filepath.Join(w.Dir, "orgs", "op-one", "service.key")}
+	portal := []string{"quorate-scenarios", "cloud", "serve", "--listen", "127.0.0.1:0", "--orders", t.TempDir(),
+		"--meter", strings.Repeat("00", 32), "--signer", filepath.Join(w.Dir, "orgs", "op-one", "service.key")}
 	adapter := w.monitor(portal...)
 	var exported string
 	for _, url := range []string{adapter, w.monitor("audit", "follow", "--dir", t.TempDir()),

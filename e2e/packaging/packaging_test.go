@@ -16,7 +16,9 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-node", "quorate-gateway")) }
+func TestMain(m *testing.M) {
+	os.Exit(harness.Main(m, "quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"))
+}
 
 // run runs a program in the repository's root and returns its output.
 func run(t *testing.T, program string, args ...string) string {
@@ -73,7 +75,7 @@ func TestDebianPackage(t *testing.T) {
 	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
 		t.Errorf("the demo revoked nothing:\n%s", out)
 	}
-	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway"} {
+	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"} {
 		info := run(t, "go", "version", "-m", filepath.Join(root, "usr/bin", program))
 		if !strings.Contains(info, "eclipse-keypont/crypto11") {
 			t.Errorf("%s cannot use PKCS#11", program)

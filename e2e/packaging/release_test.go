@@ -17,8 +17,8 @@ import (
 // package, and with it the Makefile.
 func TestVersion(t *testing.T) {
 	harness.Uses(t)
-	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway"} {
-		if out := run(t, program, "version"); !strings.HasPrefix(out, "quorate "+cli.Version+",") {
+	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"} {
+		if out := run(t, program, "--version"); !strings.HasPrefix(out, "quorate "+cli.Version+",") {
 			t.Errorf("%s prints %q, want the version %s", program, out, cli.Version)
 		}
 	}

@@ -59,7 +59,10 @@ var importRules = []struct {
 	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "identity/person", "slicing/...",
 		"programs/operator"}, transitive, "the machine with a member's keys runs no operator's service"},
 
-	{[]string{"cmd/quorate", "cmd/quorate-node", "cmd/quorate-gateway"}, []string{"ledger/ledgertest/...", "internal/testkit", "internal/testtier"}, transitive, "the product contains no test code"},
+	{[]string{"cmd/quorate", "cmd/quorate-node", "cmd/quorate-gateway", "cmd/quorate-scenarios"},
+		[]string{"ledger/ledgertest/...", "internal/testkit", "internal/testtier"}, transitive,
+		"the product contains no test code"},
+	{[]string{"cmd/quorate"}, []string{"scenarios/..."}, transitive, "the scenarios have a program of their own"},
 	{[]string{"ledger/ledgertest"}, []string{"ledger/node"}, transitive, "tests of pure packages should build quickly"},
 }
 

@@ -1,4 +1,4 @@
-// Command gendocs writes the documentation of the quorate command from its help texts.
+// Command gendocs writes the documentation of quorate and quorate-scenarios from their help texts.
 //
 //	go run ./programs/gendocs man DIR         a man page for each command; SOURCE_DATE_EPOCH sets the date
 //	go run ./programs/gendocs reference FILE  the command reference, in Markdown
@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
@@ -23,9 +25,9 @@ func main() {
 	var err error
 	switch args := os.Args[1:]; {
 	case len(args) == 2 && args[0] == "man":
-		err = writeManPages(tree.New(), args[1])
+		err = errors.Join(writeManPages(tree.New(), args[1]), writeManPages(scenario.Program(), args[1]))
 	case len(args) == 2 && args[0] == "reference":
-		err = os.WriteFile(args[1], []byte(reference(tree.New())), 0o644)
+		err = os.WriteFile(args[1], []byte(reference(tree.New(), scenario.Program())), 0o644)
 	default:
 		err = errors.New("usage: gendocs man DIR | reference FILE")
 	}
@@ -48,13 +50,7 @@ func writeManPages(root *cobra.Command, dir string) error {
 
 // documented returns cmd and all visible commands below it, each before its subcommands.
 func documented(cmd *cobra.Command) []*cobra.Command {
-	all := []*cobra.Command{cmd}
-	for _, sub := range cmd.Commands() {
-		if sub.IsAvailableCommand() {
-			all = append(all, documented(sub)...)
-		}
-	}
-	return all
+	return append([]*cobra.Command{cmd}, cli.Descendants(cmd)...)
 }
 
 // markdown converts a help text to Markdown. An indented paragraph becomes a code block.
@@ -71,8 +67,8 @@ func markdown(help string) string {
 	return strings.Join(paragraphs, "\n\n")
 }
 
-// reference returns the Markdown page that describes all commands.
-func reference(root *cobra.Command) string {
+// reference returns the Markdown page that describes all commands of quorate and of quorate-scenarios.
+func reference(root, scenarios *cobra.Command) string {
 	var page strings.Builder
 	page.WriteString("# Command reference\n\n<!-- Generated from the help texts by `go generate ./cmd/quorate`. Do not edit. -->\n\n")
 	page.WriteString("This page has the same text as `quorate COMMAND --help`. [cli.md](cli.md) explains contexts and exit codes.\n\n")
@@ -87,6 +83,13 @@ func reference(root *cobra.Command) string {
 			}
 		}
 		fmt.Fprintf(&page, "- **%s** %s\n", group.Title, strings.Join(links, ", "))
+	}
+	fmt.Fprintf(&page, "- **Ready-made applications:** [%s](#%[1]s)\n", scenarios.Name())
+	commands = append(commands, scenarios)
+	for _, cmd := range scenarios.Commands() {
+		if cmd.Name() != "completion" {
+			commands = append(commands, documented(cmd)...)
+		}
 	}
 
 	shared := sharedFlags(commands)
@@ -116,7 +119,7 @@ func sharedFlags(commands []*cobra.Command) (shared []string) {
 // describeCommand writes the section of one command. It only names the flags that are in shared.
 func describeCommand(page *strings.Builder, cmd *cobra.Command, shared []string) {
 	heading, text := "##", cmd.Long
-	if cmd.Parent().HasParent() {
+	if cmd.HasParent() && cmd.Parent().HasParent() {
 		heading = "###"
 	}
 	if text == "" {

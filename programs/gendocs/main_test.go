@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
@@ -21,10 +22,11 @@ func TestManPages(t *testing.T) {
 }
 
 func TestReference(t *testing.T) {
-	page := reference(tree.New())
+	page := reference(tree.New(), scenario.Program())
 	for text, want := range map[string]int{
-		"\n### quorate context add\n": 1,
-		"- `--context string`":        1, // a shared flag
+		"\n### quorate context add\n":        1,
+		"\n### quorate-scenarios iot demo\n": 1,
+		"- `--context string`":               1, // a shared flag
 	} {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("%q appears %d times, want %d", text, got, want)

@@ -50,7 +50,7 @@ func newPublish(cli scenarios.CLI) *cobra.Command {
 		Short: "Publish a CSV file as a dataset",
 		Long: `Count and hash the rows of a CSV file with a header, and publish it. The file stays where it is. The directory
 --store records its path for the gateway, and for personal data also the salt and the subject.`,
-		Example: `  quorate scenario circulation publish air air.csv --title "Air quality" --grade open --payee bolt-sensors=2000 \
+		Example: `  quorate-scenarios circulation publish air air.csv --title "Air quality" --grade open --payee bolt-sensors=2000 \
     --store store --signer service.key --cosigner gateway.key`,
 		Args: cobra.ExactArgs(2),
 	}
@@ -95,7 +95,7 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 		Short: "Serve the catalogue and the downloads",
 		Long: `Serve POST /catalog/request of the Dataspace Protocol, and a download URL for each dataset. A download needs the
 certificate of a recipient's device. The gateway hashes the file again, and sends it once the release is on the ledger.`,
-		Example: `  quorate scenario circulation serve --owner op-one --store store --signer service.key --cosigner gateway.key \
+		Example: `  quorate-scenarios circulation serve --owner op-one --store store --signer service.key --cosigner gateway.key \
     --tls-cert gateway.pem --tls-key gateway.key`,
 	}
 	endpoint.Flags(cmd, "127.0.0.1:9444")

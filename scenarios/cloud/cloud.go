@@ -51,7 +51,7 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product and the quantity, and
 delivers the sealed configuration to the seller. The customer's details stay in the directory --orders. Any address
 but the loopback needs --token-file and TLS.`,
-		Example: "  quorate scenario cloud serve --signer portal.key --meter $METER --orders orders",
+		Example: "  quorate-scenarios cloud serve --signer portal.key --meter $METER --orders orders",
 	}
 	endpoint.Flags(cmd, "127.0.0.1:8622")
 	meter := cmd.Flags().String("meter", "", "the key id of the portal's meter device, in hexadecimal")
@@ -90,7 +90,7 @@ func newMeter(cli scenarios.CLI) *cobra.Command {
 		Short: "Report a meter's samples, day by day",
 		Long: `Add up a CSV file with the columns timestamp and value (bytes), and report each day's peak and off-peak bytes.
 A day can be reported only once, so the file must have all of its samples. Days that are already reported are skipped.`,
-		Example: "  quorate scenario cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key --cosigner meter.key",
+		Example: "  quorate-scenarios cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key --cosigner meter.key",
 		Args:    cobra.ExactArgs(2),
 	}
 	first := cmd.Flags().String("first-day", "", "leave out the file's days before this one, such as 2030-01-01")
@@ -118,7 +118,7 @@ func newInvoice(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "invoice ORDER MONTH --keys DIR",
 		Short:   "Price an order's agreed usage in a month by its sealed prices",
-		Example: "  quorate scenario cloud invoice $ORDER 2030-01 --keys encryption-keys",
+		Example: "  quorate-scenarios cloud invoice $ORDER 2030-01 --keys encryption-keys",
 		Args:    cobra.ExactArgs(2),
 	}
 	return cli.Reading(cmd, scenarios.Sealing(cmd, func(s *scenarios.Session, args []string) error {

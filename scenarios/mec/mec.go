@@ -93,7 +93,7 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 		Short: "Submit a bay-sensor CSV file as signed readings",
 		Long: `Submit each row of a City of Melbourne bay-sensor file as a call of "sense", signed by that bay's sensor. The
 readings count from now. If the file is malformed or a key is missing, nothing is submitted.`,
-		Example: "  quorate scenario mec replay --signer service.key --keys sensors sensors.csv",
+		Example: "  quorate-scenarios mec replay --signer service.key --keys sensors sensors.csv",
 		Args:    cobra.ExactArgs(1),
 	}
 	dir := cmd.Flags().String("keys", ".", "the directory with each sensor's key, as BAY_ID.key")

@@ -41,7 +41,7 @@ type options struct {
 // command returns a command with the required flags in its usage line. example has the words that follow its name.
 func (o *options) command(use, short, example string, files int) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short}
-	cmd.Example = "  quorate scenario roaming " + cmd.Name() + " " + example
+	cmd.Example = "  quorate-scenarios roaming " + cmd.Name() + " " + example
 	add := func(value *string, flag, usage string) {
 		if strings.Contains(use, "--"+flag+" ") {
 			cmd.Flags().StringVar(value, flag, "", usage)

@@ -36,7 +36,7 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 		Short: "Answer radios in the SAS-CBSD protocol",
 		Long: `Serve registration, spectrumInquiry, grant, heartbeat, relinquishment and deregistration under /v1.2/. A radio
 authenticates with its published certificate. The answers follow the leases on the ledger, and nothing is written to it.`,
-		Example: "  quorate scenario spectrum serve --tls-cert sas.pem --tls-key sas.key",
+		Example: "  quorate-scenarios spectrum serve --tls-cert sas.pem --tls-key sas.key",
 	}
 	endpoint.Flags(cmd, "127.0.0.1:9443")
 	return []*cobra.Command{cli.Reading(cmd, func(s *scenarios.Session, _ []string) error {

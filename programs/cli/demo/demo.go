@@ -31,7 +31,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/operate"
-	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -55,7 +54,7 @@ The demo needs nothing but this binary.`,
 	cmd.Flags().IntVar(&devices, "devices", 100, "number of devices to publish")
 	cmd.Flags().IntVar(&members, "members", bootstrap.DefaultMembers, "number of members")
 	cmd.Flags().StringVar(&keep, "dir", "", "keep the consortium in this directory (default: a temporary one)")
-	cmd.AddCommand(append(scenario.Demos(), newLogin(), newSlicing())...)
+	cmd.AddCommand(newLogin(), newSlicing())
 	return cli.Stream(cmd, func(cmd *cobra.Command, _ []string, emit func(stepResult) error) error {
 		if devices < 2 || devices > 1_000_000 {
 			return input.Usage(fmt.Errorf("--devices %d is out of range: use 2 to 1,000,000", devices))

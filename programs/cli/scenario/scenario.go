@@ -1,4 +1,4 @@
-// Package scenario holds the commands that offer the scenarios of package catalog.
+// Package scenario holds the commands of quorate-scenarios, which offers the scenarios of package catalog.
 package scenario
 
 import (
@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/scenarios"
 )
 
-// Group returns the scenario command.
-func Group() cli.Group {
+// Program returns the root command of quorate-scenarios.
+func Program() *cobra.Command {
 	builder := scenarios.CLI{Connect: func(cmd *cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
 		var remote cli.Remote
 		remote.Flags(cmd)
@@ -27,9 +27,10 @@ func Group() cli.Group {
 	}}
 	var nouns []*cobra.Command
 	for _, s := range catalog.All() {
-		nouns = append(nouns, cli.Noun(s.Name, s.Summary, append([]*cobra.Command{newContract(s)}, s.Commands(builder)...)...))
+		verbs := append([]*cobra.Command{newDemo(s), newContract(s)}, s.Commands(builder)...)
+		nouns = append(nouns, cli.Noun(s.Name, s.Summary, verbs...))
 	}
-	return cli.Group{Title: "Applications:", Commands: []*cobra.Command{cli.Noun("scenario", "Use the ready-made applications", nouns...)}}
+	return cli.Root(cli.Noun("quorate-scenarios", "Try and use the ready-made applications", nouns...))
 }
 
 func newContract(s scenarios.Scenario) *cobra.Command {
@@ -56,23 +57,20 @@ func newContract(s scenarios.Scenario) *cobra.Command {
 	if len(names) > 1 {
 		cmd.Use, words = "contract NAME", "contract "+names[0]
 	}
-	cmd.Example = fmt.Sprintf("  quorate scenario %s %s > %s.star", s.Name, words, names[0])
+	cmd.Example = fmt.Sprintf("  quorate-scenarios %s %s > %s.star", s.Name, words, names[0])
 	return cmd
 }
 
-// Demos returns a subcommand of "quorate demo" for each scenario.
-func Demos() (commands []*cobra.Command) {
-	for _, s := range catalog.All() {
-		commands = append(commands, &cobra.Command{
-			Use:     s.Name,
-			Short:   s.Summary,
-			Long:    s.Summary + ".\n\nThe demo runs a temporary consortium of one member with generated data, and moves its clock forward.",
-			Example: "  quorate demo " + s.Name,
-			Args:    cli.Args(cobra.NoArgs),
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				return catalog.Play(cmd.Context(), cmd.OutOrStdout(), s.Story)
-			},
-		})
+func newDemo(s scenarios.Scenario) *cobra.Command {
+	return &cobra.Command{
+		Use:   "demo",
+		Short: "Run a worked example",
+		Long: `Run a worked example with generated data. The demo starts a temporary consortium of one member, and moves
+its clock forward.`,
+		Example: "  quorate-scenarios " + s.Name + " demo",
+		Args:    cli.Args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return catalog.Play(cmd.Context(), cmd.OutOrStdout(), s.Story)
+		},
 	}
-	return commands
 }

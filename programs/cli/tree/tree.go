@@ -17,7 +17,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/operator"
 	"github.com/quorate-pki/quorate/programs/cli/org"
 	"github.com/quorate-pki/quorate/programs/cli/rely"
-	"github.com/quorate-pki/quorate/programs/cli/scenario"
 	"github.com/quorate-pki/quorate/programs/cli/slice"
 )
 
@@ -32,7 +31,6 @@ func New() *cobra.Command {
 		rely.Group(),
 		credentials.Group(),
 		contracts.Group(),
-		scenario.Group(),
 		slice.Group(),
 		operate.Group(),
 		govern.Group(),
