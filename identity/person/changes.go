@@ -87,7 +87,7 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 	if len(changes) > MaxEnrolments {
 		return nil, reason.New(reason.TooLarge, "a request can have at most %d changes", MaxEnrolments)
 	}
-	if err := s.settleDepartures(ctx); err != nil { // A person who has just been ported is not ours to change.
+	if err := s.departures.settle(ctx); err != nil { // A person who has just been ported is not ours to change.
 		return nil, err
 	}
 	results := make([]Enrolled, len(changes))
@@ -96,13 +96,13 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 	for i := 0; i < len(changes); i++ {
 		results[i] = Enrolled{}
 		st := &step{Change: changes[i], result: &results[i]}
-		err := s.plan(ctx, st)
+		err := s.changes.plan(ctx, st)
 		if _, refused := reason.CodeOf(err); err != nil && !refused || is(err, reason.RegistryStale) {
 			return nil, err
 		}
 		names := []string{st.Person, st.NewPhone, st.phone, st.result.DID}
 		if slices.ContainsFunc(names, func(name string) bool { return touched[name] }) { // The change depends on an earlier one.
-			if err := s.commit(ctx, steps); err != nil {
+			if err := s.changes.commit(ctx, steps); err != nil {
 				return nil, err
 			}
 			steps, touched, i = nil, map[string]bool{}, i-1
@@ -115,16 +115,26 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			}
 		}
 	}
-	return results, s.commit(ctx, steps)
+	return results, s.changes.commit(ctx, steps)
+}
+
+// A changeApplier plans the steps of Apply, and commits them in batches.
+type changeApplier struct {
+	cfg         *Config
+	reads       *store.Statements
+	records     *recordReader
+	withdrawals *withdrawalQueue
+	notifier    *notifier
+	suspender   *suspender
 }
 
 // plan checks a change and fills in its step. It writes nothing.
-func (s *Service) plan(ctx context.Context, st *step) error {
-	if err := st.check(s.now()); err != nil {
+func (a *changeApplier) plan(ctx context.Context, st *step) error {
+	if err := st.check(a.cfg.now()); err != nil {
 		return err
 	}
 	var eraseAt, since int64
-	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
+	found, err := store.Found(a.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
 		WHERE did = $1 OR phone = $1 OR local_id = $2`, st.Person, localID(st.Person)),
 		&st.result.DID, &st.phone, &eraseAt, &since)
 	if err != nil {
@@ -132,7 +142,7 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 	}
 	if phonePattern.MatchString(st.Person) {
 		st.phone = st.Person
-		released, err := releasedAt(ctx, s.reads, st.phone)
+		released, err := releasedAt(ctx, a.reads, st.phone)
 		switch order := cmp.Compare(st.Date.UnixMilli(), released); {
 		case err != nil:
 			return err
@@ -157,10 +167,10 @@ func (s *Service) plan(ctx context.Context, st *step) error {
 	case st.ends():
 		return nil
 	}
-	if err := s.planRecord(ctx, st); err != nil {
+	if err := a.planRecord(ctx, st); err != nil {
 		return err
 	}
-	return s.planGroups(ctx, st)
+	return a.planGroups(ctx, st)
 }
 
 // releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
@@ -174,8 +184,8 @@ func outdated(released int64) error {
 }
 
 // planRecord computes the person's next record.
-func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
-	if st.old, err = s.Get(ctx, st.result.DID); err != nil {
+func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
+	if st.old, err = a.records.get(ctx, st.result.DID); err != nil {
 		return err
 	}
 	if st.old.Phone == "" && (st.NewPhone != "" || st.Event == SIMChange) {
@@ -190,7 +200,7 @@ func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
 		return err
 	}
 	if st.NewPhone != "" && st.NewPhone != st.phone {
-		if _, err := s.DID(ctx, st.NewPhone); !is(err, reason.UnknownPerson) {
+		if _, err := a.records.didOf(ctx, st.NewPhone); !is(err, reason.UnknownPerson) {
 			return cmp.Or(err, error(reason.New(reason.PhoneTaken, "another subscriber has the new number")))
 		}
 	}
@@ -205,12 +215,12 @@ func (s *Service) planRecord(ctx context.Context, st *step) (err error) {
 	// Whoever has the replaced card must no longer pass for the holder of the number's SIM.
 	for _, k := range st.old.Keys {
 		if st.Event == SIMChange && k.Kind == login.Card && k.AddedAt.Unix() < st.Date.Unix() {
-			next.Keys, next.KeyChangedAt, next.HadKey, next.Link = without(next.Keys, k.ID()), s.now(), true, nil
+			next.Keys, next.KeyChangedAt, next.HadKey, next.Link = without(next.Keys, k.ID()), a.cfg.now(), true, nil
 			st.dropped = append(st.dropped, k.ID())
 		}
 	}
 	if st.next = next; st.dropped != nil {
-		st.notices, err = s.noticesOf(ctx, st.old, &next)
+		st.notices, err = a.notifier.noticesOf(ctx, st.old, &next)
 	}
 	return err
 }
@@ -226,15 +236,15 @@ func (st *step) retracts() bool {
 }
 
 // commit stores steps that concern different persons and numbers, and publishes them.
-func (s *Service) commit(ctx context.Context, steps []*step) error {
+func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 	var calls []registry.Call
 	var callers []*step
-	err := s.queue(ctx, func(tx *store.Tx) (list []withdrawal, err error) {
+	err := a.withdrawals.queue(ctx, func(tx *store.Tx) (list []withdrawal, err error) {
 		for _, st := range steps {
 			var more []withdrawal
 			if st.ends() {
-				more, err = s.end(ctx, tx, st)
-			} else if err = s.stageChange(ctx, tx, st); st.commitment != nil {
+				more, err = a.end(ctx, tx, st)
+			} else if err = a.stageChange(ctx, tx, st); st.commitment != nil {
 				call := personCall("update", idOf(st.old.DID))
 				call.Arguments["version"], call.Arguments["commitment"] = st.next.Version, st.commitment
 				calls, callers = append(calls, call), append(callers, st)
@@ -249,10 +259,10 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 		return fmt.Errorf("storing the changes: %w", err)
 	}
 	if slices.ContainsFunc(steps, (*step).ends) {
-		_ = s.flush(ctx) // The suspensions are in effect here, and Run retries them.
+		_ = a.withdrawals.flush(ctx) // The suspensions are in effect here, and Run retries them.
 	}
 	if len(calls) > 0 {
-		refusals, err := s.cfg.Ledger.Call(ctx, calls...)
+		refusals, err := a.cfg.Ledger.Call(ctx, calls...)
 		if err != nil {
 			return fmt.Errorf("publishing the commitments: %w", err)
 		}
@@ -260,19 +270,19 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 			if st.result.Err = refusals[i]; registry.Refused(refusals[i], refusedChanged) {
 				st.result.Err = reason.New(reason.PersonChanged, "")
 			}
-			s.settleNotices(ctx, st.notices, st.result.Err)
+			a.notifier.settle(ctx, st.notices, st.result.Err)
 		}
 	}
-	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+	return store.Transact(ctx, a.cfg.DB, func(tx *store.Tx) error {
 		for _, st := range steps {
 			if st.ends() || st.result.Err != nil {
 				continue
 			}
 			st.complete(tx)
 			for _, id := range st.dropped {
-				s.signOut(tx, st.old.DID, id)
+				a.suspender.signOut(tx, st.old.DID, id)
 			}
-			if s.changeGroups(tx, st.old.DID, st.AddGroups, st.RemoveGroups) {
+			if changeGroups(tx, a.cfg.Trail, st.old.DID, st.AddGroups, st.RemoveGroups) {
 				st.result.Existing = false
 			}
 		}
@@ -281,13 +291,13 @@ func (s *Service) commit(ctx context.Context, steps []*step) error {
 }
 
 // stageChange stores a step's record, unless it equals the old one.
-func (s *Service) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
+func (a *changeApplier) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
 	if !st.retracts() && st.dropped == nil && len(st.next.Claims) == len(st.old.Claims) && st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
 		st.result.Existing = true
 		return nil
 	}
 	st.next.Version++
-	s.cfg.Trail.Record(tx, keyChange(st.old.DID, "person."+st.Event, st.next.Version))
+	a.cfg.Trail.Record(tx, keyChange(st.old.DID, "person."+st.Event, st.next.Version))
 	st.revokeCredentials(tx)
 	for _, queue := range st.notices {
 		queue(tx)
@@ -338,7 +348,7 @@ func (st *step) release(tx *store.Tx) {
 }
 
 // end stores an event that ends a subscription, and returns the withdrawals for the ledger.
-func (s *Service) end(ctx context.Context, tx *store.Tx, st *step) ([]withdrawal, error) {
+func (a *changeApplier) end(ctx context.Context, tx *store.Tx, st *step) ([]withdrawal, error) {
 	st.release(tx)
 	switch st.Event {
 	case Recycled:
@@ -353,5 +363,5 @@ func (s *Service) end(ctx context.Context, tx *store.Tx, st *step) ([]withdrawal
 	if st.Event != Termination {
 		tx.Change(`UPDATE persons SET phone = NULL WHERE did = $1 AND phone = $2`, st.result.DID, st.phone)
 	}
-	return s.scheduleErasure(ctx, tx, st.result.DID, "person."+st.Event)
+	return a.suspender.scheduleErasure(ctx, tx, st.result.DID, "person."+st.Event)
 }

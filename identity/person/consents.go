@@ -37,7 +37,7 @@ func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Co
 	}
 	if _, err = s.Consent(ctx, a.Person.DID, c.ID); is(err, reason.ConsentNotCurrent) {
 		// The consent may have been withdrawn, or the person erased, before the ledger had it.
-		s.withdrawLater(ctx, withdrawal{kind: withdrawConsent, subject: c.ID})
+		s.withdrawals.withdrawLater(ctx, withdrawal{kind: withdrawConsent, subject: c.ID})
 	}
 	return err
 }
@@ -80,7 +80,7 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 		if err := json.Unmarshal(encoded, &r); err != nil {
 			return nil, fmt.Errorf("decoding a receipt: %w", err)
 		}
-		if err := consent.Check(s.cfg.Ledger, &r.Consent, s.now()); err == nil {
+		if err := consent.Check(s.cfg.Ledger, &r.Consent, s.cfg.now()); err == nil {
 			receipts = append(receipts, r)
 		} else if !is(err, reason.ConsentNotCurrent) {
 			return nil, err
@@ -92,7 +92,7 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 // WithdrawConsent withdraws one of a person's consents. The receipt stays in the database until erasure. With the error
 // reason.WithdrawalPending, the withdrawal is in effect at this operator and reaches the ledger later.
 func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
-	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		found, err := store.Changed(tx.ExecContext(ctx, `UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
 		if err == nil && !found {
 			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
@@ -110,7 +110,7 @@ func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
 	for _, id := range ids {
 		// If the ledger's copy is stale, the next call finds the app.
 		for _, more, _ := apps.Find(s.cfg.Ledger, id); more; {
-			err := s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+			err := s.withdrawals.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 				list, err := store.Collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
 					`UPDATE person_consents SET withdrawn = 1
 					WHERE id IN (SELECT id FROM person_consents WHERE client_id = $1 AND withdrawn = 0 LIMIT 500) RETURNING id`, id)
@@ -118,7 +118,7 @@ func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
 				return list, err
 			})
 			if err == nil { // Sending each batch keeps the queue short for urgent withdrawals.
-				err = s.flush(ctx)
+				err = s.withdrawals.flush(ctx)
 			}
 			if err != nil {
 				return fmt.Errorf("withdrawing the consents to a removed app: %w", err)

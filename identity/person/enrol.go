@@ -88,7 +88,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 	results := make([]Enrolled, len(requests))
 	for i, r := range requests {
 		if results[i].Err = r.CheckAttributes(); results[i].Err == nil {
-			results[i].Err = cmp.Or(checkDate(r.SIMChangedAt, s.now()), r.checkKey())
+			results[i].Err = cmp.Or(checkDate(r.SIMChangedAt, s.cfg.now()), r.checkKey())
 		}
 	}
 	calls, callers, err := s.stage(ctx, requests, results)
@@ -156,7 +156,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		}
 	}
 	var eraseAt int64
-	fresh, unique := s.did(login.NewID()), "phone"
+	fresh, unique := s.cfg.did(login.NewID()), "phone"
 	if r.ID != "" {
 		unique = "local_id"
 	}
@@ -176,9 +176,9 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 			return nil, err
 		}
 	}
-	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
+	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.cfg.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
 	if !r.keyless() {
-		record.Keys = []Key{{Key: r.Key(), AddedAt: s.now()}}
+		record.Keys = []Key{{Key: r.Key(), AddedAt: s.cfg.now()}}
 		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	}
 	if is(err, reason.PersonKeyTaken) {
@@ -193,7 +193,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 	if result.DID != fresh { // The earlier enrolment may have been another person's.
 		tx.Change(`DELETE FROM person_groups WHERE did = $1`, result.DID)
 	}
-	s.changeGroups(tx, result.DID, r.Groups, nil)
+	changeGroups(tx, s.cfg.Trail, result.DID, r.Groups, nil)
 	return storeRecord(ctx, tx, result.DID, record)
 }
 

@@ -79,20 +79,12 @@ func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]S
 // ScheduleErasure suspends a person at once, and has Run erase them after ErasureDelay. Repeating the call keeps the
 // first time. It may return reason.WithdrawalPending, as Suspend does.
 func (s *Service) ScheduleErasure(ctx context.Context, did string) error {
-	if err := s.settleDepartures(ctx); err != nil {
+	if err := s.departures.settle(ctx); err != nil {
 		return err
 	}
-	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.scheduleErasure(ctx, tx, did, "") })
-}
-
-// scheduleErasure returns the withdrawals for the ledger. It records the action in the audit trail, unless that is empty.
-func (s *Service) scheduleErasure(ctx context.Context, tx *store.Tx, did, action string) ([]withdrawal, error) {
-	tx.Change(`UPDATE persons SET erase_at = $2, was_suspended = suspended WHERE did = $1 AND erase_at = 0`,
-		did, s.now().Add(ErasureDelay).UnixMilli())
-	if action != "" {
-		s.cfg.Trail.Record(tx, audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.OK})
-	}
-	return s.signOutAndSuspend(ctx, tx, did)
+	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+		return s.suspender.scheduleErasure(ctx, tx, did, "")
+	})
 }
 
 // CancelErasure cancels a scheduled erasure, and resumes the person unless they were suspended before it. If only the
@@ -109,7 +101,7 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		found, err := tx.Row(`UPDATE persons SET erase_at = 0
 			WHERE did = $1 AND coalesce(phone, '') = $2 AND erase_at > $3 RETURNING was_suspended`,
-			[]any{did, p.Phone, s.now().UnixMilli()}, &wasSuspended)
+			[]any{did, p.Phone, s.cfg.now().UnixMilli()}, &wasSuspended)
 		if err == nil && !found {
 			return reason.New(reason.BadRequest, "the person has no erasure that can be cancelled")
 		}
@@ -129,13 +121,13 @@ func PostponeErasures(tx *store.Tx, now time.Time) {
 
 // eraseDue erases some of the persons whose time has come, and queues their withdrawals.
 func (s *Service) eraseDue(ctx context.Context) error {
-	now := s.now()
+	now := s.cfg.now()
 	due, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
 		`SELECT did FROM persons WHERE erase_at > 0 AND erase_at <= $1 LIMIT $2`, now.UnixMilli(), MaxEnrolments)
 	if err != nil || len(due) == 0 {
 		return err
 	}
-	err = s.queue(ctx, func(tx *store.Tx) (list []withdrawal, _ error) {
+	err = s.withdrawals.queue(ctx, func(tx *store.Tx) (list []withdrawal, _ error) {
 		for _, did := range slices.Sorted(slices.Values(due)) {
 			// This locks the row against a cancellation and against other instances.
 			if !tx.Change(`UPDATE persons SET suspended = 1 WHERE did = $1 AND erase_at > 0 AND erase_at <= $2`, did, now.UnixMilli()) {

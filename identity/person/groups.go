@@ -35,16 +35,8 @@ func CheckGroups(names ...string) error {
 	return nil
 }
 
-// Groups returns the sorted groups of a subscriber. The list is empty, but not nil, if there are none.
-func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
-	names, err := store.Collect(ctx, s.reads, store.Single[string], `SELECT name FROM person_groups WHERE did = $1`,
-		did)
-	slices.Sort(names)
-	return append([]string{}, names...), store.Wrap("reading a person's groups", err)
-}
-
 // planGroups checks the groups that a step would leave, and reduces its lists to what changes.
-func (s *Service) planGroups(ctx context.Context, st *step) error {
+func (a *changeApplier) planGroups(ctx context.Context, st *step) error {
 	if len(st.AddGroups)+len(st.RemoveGroups) == 0 {
 		return nil
 	}
@@ -54,7 +46,7 @@ func (s *Service) planGroups(ctx context.Context, st *step) error {
 	if err := CheckGroups(st.RemoveGroups...); err != nil {
 		return err
 	}
-	current, err := s.Groups(ctx, st.result.DID)
+	current, err := a.records.groups(ctx, st.result.DID)
 	if err != nil {
 		return err
 	}
@@ -69,7 +61,7 @@ func in(list []string) func(string) bool {
 }
 
 // changeGroups stores and audits a change of a person's groups, and reports whether the lists had any.
-func (s *Service) changeGroups(tx *store.Tx, did string, add, remove []string) bool {
+func changeGroups(tx *store.Tx, trail *audittrail.Trail, did string, add, remove []string) bool {
 	if len(add)+len(remove) == 0 {
 		return false
 	}
@@ -80,7 +72,7 @@ func (s *Service) changeGroups(tx *store.Tx, did string, add, remove []string) b
 	for _, name := range remove {
 		tx.Change(`DELETE FROM person_groups WHERE did = $1 AND name = $2`, did, name)
 	}
-	s.cfg.Trail.Record(tx, audittrail.Event{Action: "person.groups", Target: "person:" + did, Result: audittrail.OK,
+	trail.Record(tx, audittrail.Event{Action: "person.groups", Target: "person:" + did, Result: audittrail.OK,
 		Detail: "added=" + strings.Join(add, ",") + " removed=" + strings.Join(remove, ",")})
 	return true
 }

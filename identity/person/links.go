@@ -36,8 +36,8 @@ func (s *Service) NewLink(ctx context.Context, did string) (token string, expire
 	}
 	token = idOf(did) + "-" + rand.Text()
 	hash, next := sha256.Sum256([]byte(token)), p.Record
-	next.Link = &Link{Hash: hash[:], Expires: s.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
-	if _, err := s.publish(ctx, p, next, "key.invite"); err != nil {
+	next.Link = &Link{Hash: hash[:], Expires: s.cfg.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
+	if _, err := s.keys.publish(ctx, p, next, "key.invite"); err != nil {
 		return "", expires, err
 	}
 	return token, next.Link.Expires, nil
@@ -51,12 +51,12 @@ func (s *Service) ByLink(ctx context.Context, token string) (*Person, error) {
 	if !login.ValidID(id) {
 		return nil, refusal
 	}
-	p, err := s.Get(ctx, s.did(id))
+	p, err := s.Get(ctx, s.cfg.did(id))
 	if err != nil && !is(err, reason.UnknownPerson) {
 		return nil, err
 	}
 	hash := sha256.Sum256([]byte(token))
-	if err != nil || p.Link == nil || subtle.ConstantTimeCompare(p.Link.Hash, hash[:]) != 1 || !s.now().Before(p.Link.Expires) {
+	if err != nil || p.Link == nil || subtle.ConstantTimeCompare(p.Link.Hash, hash[:]) != 1 || !s.cfg.now().Before(p.Link.Expires) {
 		return nil, refusal
 	}
 	if p.Status != login.Active && !p.Link.Suspended {
@@ -71,5 +71,5 @@ func (s *Service) UseLink(ctx context.Context, token string, passkey *Passkey) (
 	if err != nil {
 		return nil, err
 	}
-	return s.addKey(audittrail.WithActor(ctx, "passkey-link"), p, NewKey{Passkey: passkey})
+	return s.keys.add(audittrail.WithActor(ctx, "passkey-link"), p, NewKey{Passkey: passkey})
 }

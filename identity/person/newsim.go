@@ -32,7 +32,7 @@ func (r *Record) CheckSignIn(key *Key, now time.Time) error {
 // SIMCoolingOff reports whether holding the number's SIM does not yet identify a person. That is the case during the
 // cooling-off period after a SIM change, if the person has had a key and no trusted card has been added since.
 func (s *Service) SIMCoolingOff(p *Person) bool {
-	now := s.now()
+	now := s.cfg.now()
 	trusted := slices.ContainsFunc(p.Keys, func(k Key) bool {
 		return k.Kind == login.Card && !k.CoolingOff(now) && k.AddedAt.Unix() >= p.SIMChangedAt.Unix()
 	})

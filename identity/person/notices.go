@@ -26,11 +26,17 @@ func (r *Record) shows(kind, keyID string) bool {
 	return (key != nil) == (kind == callout.KeyAdded)
 }
 
+// A notifier prepares and settles the webhook's notices.
+type notifier struct {
+	cfg   *Config
+	reads *store.Statements
+}
+
 // noticesOf prepares a notice for each key that next adds, removes or schedules for removal. A full queue refuses the
 // change, but never keeps a key from being removed.
-func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notices, error) {
+func (n *notifier) noticesOf(ctx context.Context, p *Person, next *Record) (notices, error) {
 	var stored body // The caller may have changed p.
-	if err := json.Unmarshal(p.encoded, &stored); err != nil || s.cfg.Webhook == nil {
+	if err := json.Unmarshal(p.encoded, &stored); err != nil || n.cfg.Webhook == nil {
 		return nil, err
 	}
 	list := notices{}
@@ -40,11 +46,11 @@ func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notic
 				continue
 			}
 			data := callout.Data{Phone: p.Phone, DID: p.DID, KeyID: k.ID(), KeyKind: k.Kind, RemoveAt: k.Removal.At,
-				Expires: s.now().Add(noticeLifetime)}
-			if k.CoolingOff(s.now()) {
+				Expires: n.cfg.now().Add(noticeLifetime)}
+			if k.CoolingOff(n.cfg.now()) {
 				data.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0).UTC()
 			}
-			id, queue, err := s.cfg.Webhook.Prepare(ctx, callout.Notices, p.DID, callout.Event{Type: kind, Data: data})
+			id, queue, err := n.cfg.Webhook.Prepare(ctx, callout.Notices, p.DID, callout.Event{Type: kind, Data: data})
 			if err != nil {
 				return nil, err
 			}
@@ -55,21 +61,21 @@ func (s *Service) noticesOf(ctx context.Context, p *Person, next *Record) (notic
 }
 
 // departureNotice prepares the notice that a person has been ported away.
-func (s *Service) departureNotice(ctx context.Context, did string) (queue func(*store.Tx), err error) {
-	data := callout.Data{DID: did, Expires: s.now().Add(noticeLifetime)}
-	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
-	if !found || s.cfg.Webhook == nil {
+func (n *notifier) departureNotice(ctx context.Context, did string) (queue func(*store.Tx), err error) {
+	data := callout.Data{DID: did, Expires: n.cfg.now().Add(noticeLifetime)}
+	found, err := store.Found(n.reads.QueryRowContext(ctx, `SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
+	if !found || n.cfg.Webhook == nil {
 		return func(*store.Tx) {}, err
 	}
-	_, queue, err = s.cfg.Webhook.Prepare(ctx, callout.Notices, did, callout.Event{Type: callout.PersonPorted, Data: data})
+	_, queue, err = n.cfg.Webhook.Prepare(ctx, callout.Notices, did, callout.Event{Type: callout.PersonPorted, Data: data})
 	return queue, err
 }
 
-// settleNotices releases or deletes notices once the ledger has decided. Any others are left to ConfirmNotice.
-func (s *Service) settleNotices(ctx context.Context, list notices, outcome error) {
+// settle releases or deletes notices once the ledger has decided. Any others are left to ConfirmNotice.
+func (n *notifier) settle(ctx context.Context, list notices, outcome error) {
 	for id := range list {
 		if outcome == nil || is(outcome, reason.PersonChanged) {
-			_ = s.cfg.Webhook.Settle(context.WithoutCancel(ctx), id, outcome == nil) // ConfirmNotice makes up for a failure.
+			_ = n.cfg.Webhook.Settle(context.WithoutCancel(ctx), id, outcome == nil) // ConfirmNotice makes up for a failure.
 		}
 	}
 }

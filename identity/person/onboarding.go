@@ -33,6 +33,6 @@ func (s *Service) Onboarding(ctx context.Context, phone string, sent time.Time) 
 // Onboard adds the first key to a person from Onboarding. Of several concurrent calls, only one succeeds. The key has a
 // cooling-off period, unless the operator has reported an old date for the person's SIM.
 func (s *Service) Onboard(ctx context.Context, p *Person, passkey *Passkey) (*Person, error) {
-	oldSIM := !p.SIMChangedAt.IsZero() && s.now().Sub(p.SIMChangedAt) >= max(minSIMAge, s.cfg.CoolingOff)
-	return s.addKey(audittrail.WithActor(ctx, "onboarding-link"), p, NewKey{Passkey: passkey, trusted: oldSIM})
+	oldSIM := !p.SIMChangedAt.IsZero() && s.cfg.now().Sub(p.SIMChangedAt) >= max(minSIMAge, s.cfg.CoolingOff)
+	return s.keys.add(audittrail.WithActor(ctx, "onboarding-link"), p, NewKey{Passkey: passkey, trusted: oldSIM})
 }

@@ -39,25 +39,25 @@ func (s *Service) RemoveOwnKey(ctx context.Context, did string, by *Key, keyID s
 	switch key := p.Key(keyID); {
 	case key == nil || p.Key(by.ID()) == nil:
 		return reason.New(reason.UnknownPersonKey, "")
-	case by.CoolingOff(s.now()):
+	case by.CoolingOff(s.cfg.now()):
 		return reason.New(reason.KeyCoolingOff, "")
 	case keyID == by.ID():
 		return reason.New(reason.PersonKeyLimit, "a key cannot remove itself")
-	case by.Kind == login.Passkey || key.Kind != login.Passkey || key.CoolingOff(s.now()):
-		_, err = s.removeKey(ctx, p, keyID)
+	case by.Kind == login.Passkey || key.Kind != login.Passkey || key.CoolingOff(s.cfg.now()):
+		_, err = s.keys.remove(ctx, p, keyID)
 		return err
 	}
-	removal := Removal{At: s.now().Add(s.cfg.CoolingOff), By: by.ID()}
+	removal := Removal{At: s.cfg.now().Add(s.cfg.CoolingOff), By: by.ID()}
 	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_key_removals (did, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`, did, removal.At.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("scheduling the removal of a key: %w", err)
 	}
-	return s.editKey(ctx, p, keyID, "key.schedule-removal", func(k *Key) { k.Removal = cmp.Or(k.Removal, removal) })
+	return s.keys.edit(ctx, p, keyID, "key.schedule-removal", func(k *Key) { k.Removal = cmp.Or(k.Removal, removal) })
 }
 
 // KeepKey cancels the pending removal of a key.
 func (s *Service) KeepKey(ctx context.Context, p *Person, keyID string) error {
-	return s.editKey(ctx, p, keyID, "key.keep", func(k *Key) { k.Removal = Removal{} })
+	return s.keys.edit(ctx, p, keyID, "key.keep", func(k *Key) { k.Removal = Removal{} })
 }
 
 // RenameKey sets the name of a key, which has at most 100 bytes.
@@ -65,27 +65,12 @@ func (s *Service) RenameKey(ctx context.Context, p *Person, keyID, name string) 
 	if len(name) > 100 {
 		return reason.New(reason.BadPersonData, "a key's name has at most 100 bytes")
 	}
-	return s.editKey(ctx, p, keyID, "key.rename", func(k *Key) { k.Name = name })
-}
-
-// editKey publishes a record in which edit has changed a key's name or removal. Apps do not see that as a change of keys.
-func (s *Service) editKey(ctx context.Context, p *Person, keyID, action string, edit func(*Key)) error {
-	next := p.Record
-	next.Keys = slices.Clone(p.Keys)
-	key := next.Key(keyID)
-	if key == nil {
-		return reason.New(reason.UnknownPersonKey, "")
-	}
-	if edit(key); key.Name == p.Key(keyID).Name && key.Removal == p.Key(keyID).Removal {
-		return nil
-	}
-	_, err := s.publish(ctx, p, next, action)
-	return err
+	return s.keys.edit(ctx, p, keyID, "key.rename", func(k *Key) { k.Name = name })
 }
 
 // RemoveDueKeys completes the removals whose time has come. Those of a suspended person wait. Run calls it regularly.
 func (s *Service) RemoveDueKeys(ctx context.Context) error {
-	now := s.now()
+	now := s.cfg.now()
 	dids, failed := store.Collect(ctx, s.cfg.DB, store.Single[string], `SELECT DISTINCT did FROM person_key_removals JOIN persons USING (did)
 		WHERE due <= $1 AND suspended = 0`, now.UnixMilli())
 	for _, did := range dids {
@@ -96,7 +81,7 @@ func (s *Service) RemoveDueKeys(ctx context.Context) error {
 				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`, did, now.UnixMilli())
 				break
 			}
-			p, err = s.removeKeyAndSignOut(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+			p, err = s.keys.removeAndSignOut(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
 		}
 		failed = cmp.Or(failed, err)
 	}

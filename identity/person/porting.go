@@ -84,26 +84,26 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	switch {
 	case err != nil || by.Kind != kind || by.Verify(message, signature) != nil:
 		return Key{}, reason.New(reason.PortingNotSigned, "")
-	case r.Version != p.Version || r.Phone != p.Phone || s.now().Unix() >= r.Expires:
+	case r.Version != p.Version || r.Phone != p.Phone || s.cfg.now().Unix() >= r.Expires:
 		return Key{}, reason.New(reason.PortingOutdated, "")
 	case p.Status != login.Active:
 		return Key{}, reason.New(reason.PersonSuspended, "")
-	case by.CoolingOff(s.now()):
+	case by.CoolingOff(s.cfg.now()):
 		return Key{}, reason.New(reason.KeyCoolingOff, "the key can sign a porting request from %s",
 			time.Unix(by.CoolingOffUntil, 0).UTC().Format(time.RFC3339))
-	case kind == login.Card && slices.ContainsFunc(p.Keys, func(k Key) bool { return k.Kind == login.Passkey && !k.CoolingOff(s.now()) }):
+	case kind == login.Card && slices.ContainsFunc(p.Keys, func(k Key) bool { return k.Kind == login.Passkey && !k.CoolingOff(s.cfg.now()) }):
 		// Porting ends all other keys, and a card cannot remove such a passkey at once.
 		return Key{}, reason.New(reason.PortingNotSigned, "the person has a passkey, so they must port with a porting link or remove it first")
 	case r.NewCard == nil && r.NewPasskey == nil:
 		return *by, nil
 	}
-	key := Key{AddedAt: s.now()}
+	key := Key{AddedAt: s.cfg.now()}
 	if r.NewPasskey != nil {
 		key.Key = *r.NewPasskey
 	} else if key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone); err != nil {
 		return Key{}, err
 	}
-	key.Endorsements, err = s.endorse(p, key.Key, login.Endorsement{By: r.Key, Version: r.Version, Signature: r.Endorsement})
+	key.Endorsements, err = s.keys.endorse(p, key.Key, login.Endorsement{By: r.Key, Version: r.Version, Signature: r.Endorsement})
 	return key, err
 }
 
@@ -156,7 +156,7 @@ func (s *Service) PortIn(ctx context.Context, r *Porting, trusted []string, fetc
 	if err := s.cfg.Ledger.Refresh(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.settleDepartures(ctx); err != nil { // The person may have left this operator a moment ago.
+	if err := s.departures.settle(ctx); err != nil { // The person may have left this operator a moment ago.
 		return nil, err
 	}
 	entry, err := s.Entry(r.DID)
@@ -201,7 +201,7 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 		p.Claims = WithoutAccountNames(p.Claims)
 	}
 	next := Record{Version: p.Version + 1, Phone: p.Phone, Claims: p.Claims, Keys: []Key{key},
-		KeyChangedAt: s.now(), SIMChangedAt: s.now(), Porting: r}
+		KeyChangedAt: s.cfg.now(), SIMChangedAt: s.cfg.now(), Porting: r}
 	commitment, err := s.stageArrival(ctx, r.DID, next)
 	if err != nil {
 		return fmt.Errorf("storing the record: %w", err)
@@ -245,66 +245,4 @@ func (s *Service) unstageArrival(ctx context.Context, did string, commitment []b
 		}
 		return err
 	})
-}
-
-// A departure is a row of person_departures.
-type departure struct {
-	did     string
-	version int64
-}
-
-// settleDepartures deletes the data of the released subscribers whom another operator has taken over, and queues the
-// withdrawal of their consents and pseudonyms. It does nothing while the local copy of the ledger is too old.
-func (s *Service) settleDepartures(ctx context.Context) error {
-	list, err := store.Collect(ctx, s.cfg.DB, func(d *departure) []any { return []any{&d.did, &d.version} },
-		`SELECT did, version FROM person_departures`)
-	if err != nil {
-		return err
-	}
-	for _, d := range list {
-		entry, err := s.Entry(d.did)
-		if err != nil || entry.Version <= uint64(d.version) {
-			continue
-		}
-		gone := entry.Operator != s.cfg.Ledger.Operator()
-		notice, err := s.departureNotice(ctx, d.did)
-		if err == nil {
-			err = s.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.settle(ctx, tx, d, gone, notice) })
-		}
-		if err == nil && gone {
-			err = store.Scrub(ctx, s.cfg.DB)
-		}
-		if err != nil {
-			return fmt.Errorf("deleting a ported subscriber: %w", err)
-		}
-	}
-	return nil
-}
-
-// settle ends a departure. If the person is not gone, a change of their record has cancelled the release.
-func (s *Service) settle(
-	ctx context.Context, tx *store.Tx, d departure, gone bool, notice func(*store.Tx),
-) ([]withdrawal, error) {
-	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
-	if err != nil || !first || !gone {
-		return nil, err
-	}
-	notice(tx)
-	s.signOut(tx, d.did, "")
-	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
-	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons WHERE did = $1 AND phone IS NOT NULL
-		ON CONFLICT (phone) DO UPDATE SET did = excluded.did, holder = '', recipient = '', expires = 0, signature = NULL
-		WHERE ported_numbers.did <> excluded.did`, d.did)
-	if err != nil {
-		return nil, err
-	}
-	// The person becomes a visitor. Their pairwise secret must survive, or this operator's apps would see another sub.
-	if _, err := tx.ExecContext(ctx, `UPDATE oidc_subjects SET person = NULL WHERE did = $1`, d.did); err != nil {
-		return nil, err
-	}
-	list, err := remove(ctx, tx, d.did)
-	if err != nil {
-		return nil, err
-	}
-	return list[1:], nil // The DID stays active.
 }

@@ -53,7 +53,7 @@ func pseudonyms(ctx context.Context, q store.Querier, did string) ([]Pseudonym, 
 // AddPseudonym appoints a key to the role "person" in a contract. A person has one pseudonym for each contract, and
 // the key must have no other use. Repeating the call is safe.
 func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Possession) (Pseudonym, error) {
-	p, err := s.active(ctx, did)
+	p, err := s.records.active(ctx, did)
 	if err != nil {
 		return Pseudonym{}, err
 	}
@@ -64,7 +64,7 @@ func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Po
 		return Pseudonym{}, err
 	}
 	pseudonym := Pseudonym{Contract: contract, Key: key.Key().ID()}
-	if err := s.flush(ctx); err != nil { // An older withdrawal must not undo the appointment.
+	if err := s.withdrawals.flush(ctx); err != nil { // An older withdrawal must not undo the appointment.
 		return Pseudonym{}, err
 	}
 	inserted, err := s.reservePseudonym(ctx, did, pseudonym)
@@ -112,7 +112,7 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 		lookup := s.cfg.DB.QueryRowContext(ctx, `SELECT p.suspended FROM persons p JOIN person_keys k ON k.did = p.did
 			WHERE p.did = $1 AND k.id = $2`, did, p.Key).Scan(&suspended)
 		if lookup != nil || suspended != 0 {
-			s.withdrawLater(ctx, p.withdrawals(false)...)
+			s.withdrawals.withdrawLater(ctx, p.withdrawals(false)...)
 			err = reason.New(reason.PersonChanged, "")
 		}
 	}
@@ -124,7 +124,7 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 
 // RemovePseudonym permanently withdraws a person's pseudonym in a contract. It may return reason.WithdrawalPending.
 func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
-	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		p := Pseudonym{Contract: contract}
 		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`, did, contract).Scan(&p.Key)
 		if errors.Is(err, sql.ErrNoRows) {

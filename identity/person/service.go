@@ -6,6 +6,10 @@
 // to it within the same request, and afterwards reads whichever record the ledger names.
 //
 // Suspensions, erasures and withdrawals take effect in the database first, and are retried until the ledger has them.
+//
+// A Service has the operations, and builds them from parts. A recordReader checks records against the ledger, a
+// withdrawalQueue retries withdrawals, a notifier announces changes, and a suspender ends logins. On top of these, a
+// keyEditor publishes changes of keys, a changeApplier applies the operator's reports, and departures ends portings.
 package person
 
 import (
@@ -13,12 +17,10 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/callout"
@@ -53,14 +55,26 @@ type Config struct {
 	Now        func() time.Time  // the default is time.Now
 }
 
+// now returns the time as records store it.
+func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Second) }
+
+// did returns the DID of the person with this id.
+func (c *Config) did(id string) string { return "did:quorate:" + c.Consortium + ":person:" + id }
+
 // A Service manages the subscribers of one operator. It is safe for concurrent use, and several instances may share a
 // PostgreSQL database.
 type Service struct {
-	cfg      Config
-	reads    *store.Statements // for the queries of every login
-	flushing sync.Mutex        // held while withdrawals are sent
+	cfg   Config
+	reads *store.Statements // for the queries of every login
 
-	onSignOut atomic.Pointer[SignOut]
+	// Each part uses only the parts before it.
+	records     *recordReader
+	withdrawals *withdrawalQueue
+	notifier    *notifier
+	suspender   *suspender
+	keys        *keyEditor
+	changes     *changeApplier
+	departures  *departures
 }
 
 // New returns a service. The caller should also start Run.
@@ -73,84 +87,39 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Service{cfg: cfg, reads: store.NewStatements(cfg.DB)}, nil
+	s := &Service{cfg: cfg, reads: store.NewStatements(cfg.DB)}
+	s.records = &recordReader{cfg: &s.cfg, reads: s.reads}
+	s.withdrawals = &withdrawalQueue{cfg: &s.cfg}
+	s.notifier = &notifier{cfg: &s.cfg, reads: s.reads}
+	s.suspender = &suspender{cfg: &s.cfg}
+	s.keys = &keyEditor{cfg: &s.cfg, records: s.records, notifier: s.notifier, suspender: s.suspender}
+	s.changes = &changeApplier{cfg: &s.cfg, reads: s.reads, records: s.records, withdrawals: s.withdrawals,
+		notifier: s.notifier, suspender: s.suspender}
+	s.departures = &departures{cfg: &s.cfg, records: s.records, withdrawals: s.withdrawals, notifier: s.notifier,
+		suspender: s.suspender}
+	return s, nil
 }
-
-func (s *Service) now() time.Time { return s.cfg.Now().UTC().Truncate(time.Second) }
 
 // Entry returns what the ledger holds about any operator's subscriber, from the verified local copy. A DID that was
 // never enrolled, or that names another consortium, gives reason.UnknownPerson.
 func (s *Service) Entry(did string) (*login.PersonEntry, error) {
-	id, err := login.PersonID(did)
-	if err != nil {
-		return nil, err
-	}
-	if did != s.did(id) {
-		return nil, reason.New(reason.UnknownPerson, "the DID belongs to another consortium")
-	}
-	value, err := s.cfg.Ledger.Get(login.PersonsContract, login.PersonPrefix+id)
-	if err != nil {
-		return nil, err
-	}
-	return login.ParsePersonEntry(value)
-}
-
-func (s *Service) did(id string) string { return "did:quorate:" + s.cfg.Consortium + ":person:" + id }
-
-// idOf returns the id in a DID that is known to be well formed.
-func idOf(did string) string {
-	id, _ := login.PersonID(did)
-	return id
+	return s.records.entry(did)
 }
 
 // Get returns one of the operator's subscribers, who may be suspended. It fails with reason.UnknownPerson,
 // reason.RecordMismatch or reason.RegistryStale. It sends a request to the ledger only after a mismatch.
 func (s *Service) Get(ctx context.Context, did string) (*Person, error) {
-	p, err := s.read(ctx, did)
-	if !is(err, reason.RecordMismatch) {
-		return p, err
-	}
-	// Another request or instance may have changed the person a moment ago.
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	if s.cfg.Ledger.Refresh(ctx) == nil {
-		p, err = s.read(ctx, did)
-	}
-	if is(err, reason.RecordMismatch) {
-		s.cfg.Logger.Error("a person's record does not match the ledger", "did", did)
-	}
-	return p, err
+	return s.records.get(ctx, did)
 }
 
-func (s *Service) read(ctx context.Context, did string) (*Person, error) {
-	entry, err := s.Entry(did)
-	if err != nil {
-		return nil, err
-	}
-	if entry.Status == login.Erased || entry.Operator != s.cfg.Ledger.Operator() {
-		return nil, reason.New(reason.UnknownPerson, "")
-	}
-	var suspended int64
-	var encoded []byte
-	err = s.reads.QueryRowContext(ctx, `SELECT p.suspended, r.body FROM persons p
-		LEFT JOIN person_records r ON r.did = p.did AND r.commitment = $2 WHERE p.did = $1`, did, entry.Commitment).Scan(&suspended, &encoded)
-	if err != nil {
-		return nil, lookupError(err)
-	}
-	p, err := unseal(did, encoded, entry)
-	if err == nil && suspended != 0 {
-		p.Status = login.Suspended
-	}
-	return p, err
+// DID returns the DID that the database has for a phone number, without checking it against the ledger.
+func (s *Service) DID(ctx context.Context, phone string) (did string, err error) {
+	return s.records.didOf(ctx, phone)
 }
 
-// active is Get for a person who must not be suspended.
-func (s *Service) active(ctx context.Context, did string) (*Person, error) {
-	p, err := s.Get(ctx, did)
-	if err == nil && p.Status != login.Active {
-		return nil, reason.New(reason.PersonSuspended, "")
-	}
-	return p, err
+// Groups returns the sorted groups of a subscriber. The list is empty, but not nil, if there are none.
+func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
+	return s.records.groups(ctx, did)
 }
 
 // ByPhone is like Get, but finds the person by their number in E.164 form.
@@ -164,15 +133,6 @@ func (s *Service) ByPhone(ctx context.Context, phone string) (*Person, error) {
 		return nil, reason.New(reason.RecordMismatch, "")
 	}
 	return p, err
-}
-
-// DID returns the DID that the database has for a phone number, without checking it against the ledger.
-func (s *Service) DID(ctx context.Context, phone string) (did string, err error) {
-	if !phonePattern.MatchString(phone) {
-		return "", reason.New(reason.UnknownPerson, "a phone number is + and 7 to 15 digits (E.164)")
-	}
-	err = s.reads.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did)
-	return did, lookupError(err)
 }
 
 // ByKey is like Get, but finds the person by the id of one of their login keys.
@@ -189,64 +149,26 @@ func (s *Service) ByKey(ctx context.Context, keyID string) (*Person, error) {
 	return p, err
 }
 
-// An Authentication is a login that a person's key has approved.
-type Authentication struct {
-	Person     *Person
-	Key        *Key
-	CoolingOff bool // see Key.CoolingOff
-	Signed     login.SignedApproval
+// Run deletes the subscribers who have moved to another operator or whose erasure is due, and retries the withdrawals
+// that have not reached the ledger, until ctx ends. It also removes the keys that are due.
+func (s *Service) Run(ctx context.Context) {
+	daemon.Every(ctx, s.cfg.Logger, "send withdrawals to the ledger", retryInterval, s.Maintain)
 }
 
-// Authenticate checks the signature and expiry of an approval, and that its key belongs to the active person with this
-// DID according to both the database and the ledger. It sends no request to the ledger.
-//
-// The caller must check that the approval describes its own pending request, and accept each request only once.
-func (s *Service) Authenticate(ctx context.Context, did string, signed login.SignedApproval) (*Authentication, error) {
-	if err := signed.Verify(s.now()); err != nil {
-		return nil, err
-	}
-	p, err := s.active(ctx, did)
-	if err != nil {
-		return nil, err
-	}
-	key, err := p.match(signed.Key)
-	if err == nil {
-		err = p.CheckSignIn(key, s.now())
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &Authentication{Person: p, Key: key, CoolingOff: key.CoolingOff(s.now()), Signed: signed}, nil
+// Maintain does one round of Run's work.
+func (s *Service) Maintain(ctx context.Context) error {
+	return errors.Join(s.departures.settle(ctx), s.eraseDue(ctx), s.withdrawals.flush(ctx), s.RemoveDueKeys(ctx))
 }
 
-// Prove returns the value of the claim login_proof for a login. It fetches a fresh status proof from a node.
-func (s *Service) Prove(ctx context.Context, a *Authentication) (*login.Proof, error) {
-	evidence, err := s.cfg.Ledger.Prove(ctx, login.PersonsContract, login.PersonPrefix+idOf(a.Person.DID))
-	if err != nil {
-		return nil, fmt.Errorf("fetching the ledger's proof: %w", err)
-	}
-	proof := &login.Proof{DID: a.Person.DID, SignedApproval: a.Signed, Opening: a.Person.open(a.Key),
-		Endorsements: a.Key.Endorsements, Evidence: *evidence}
-	for _, k := range a.Person.Keys {
-		if k.ID() != a.Key.ID() {
-			proof.OtherKeys = append(proof.OtherKeys, login.OtherKey{Key: k.Key, Salt: a.Person.open(&k).Salt,
-				CoolingOffUntil: k.CoolingOffUntil, Endorsements: k.Endorsements})
-		}
-	}
-	return proof, nil
+// idOf returns the id in a DID that is known to be well formed.
+func idOf(did string) string {
+	id, _ := login.PersonID(did)
+	return id
 }
 
 func is(err error, code reason.Code) bool {
 	c, ok := reason.CodeOf(err)
 	return ok && c == code
-}
-
-// lookupError turns a missing row into reason.UnknownPerson.
-func lookupError(err error) error {
-	if errors.Is(err, sql.ErrNoRows) {
-		return reason.New(reason.UnknownPerson, "")
-	}
-	return err
 }
 
 // personCall returns a call of a command of the persons contract that takes only an id.

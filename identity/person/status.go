@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/reason"
@@ -14,7 +16,9 @@ import (
 // Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the
 // error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
 func (s *Service) Suspend(ctx context.Context, did string) error {
-	return s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return s.signOutAndSuspend(ctx, tx, did) })
+	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+		return s.suspender.signOutAndSuspend(ctx, tx, did)
+	})
 }
 
 // A SignOut tells a person's apps that their logins with a key have ended, or all logins if keyID is empty. The
@@ -23,15 +27,22 @@ type SignOut func(tx *store.Tx, did, keyID string)
 
 // OnSignOut sets the function that runs after a suspension, a porting, or the end of a key. It does not run when
 // RemoveOwnKey removes a key at once, because that method's caller ends the sessions itself.
-func (s *Service) OnSignOut(f SignOut) { s.onSignOut.Store(&f) }
+func (s *Service) OnSignOut(f SignOut) { s.suspender.onSignOut.Store(&f) }
 
-func (s *Service) signOut(tx *store.Tx, did, keyID string) {
+// A suspender ends a person's logins within another part's transaction.
+type suspender struct {
+	cfg *Config
+
+	onSignOut atomic.Pointer[SignOut]
+}
+
+func (s *suspender) signOut(tx *store.Tx, did, keyID string) {
 	if f := s.onSignOut.Load(); f != nil {
 		(*f)(tx, did, keyID)
 	}
 }
 
-func (s *Service) signOutAndSuspend(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
+func (s *suspender) signOutAndSuspend(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
 	s.signOut(tx, did, "")
 	return suspend(ctx, tx, did, false)
 }
@@ -78,7 +89,8 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	if p, err := s.Summary(ctx, did); err != nil || !p.EraseAt.IsZero() {
 		return cmp.Or(err, error(reason.New(reason.ErasurePending, "")))
 	}
-	if err := s.flush(ctx); err != nil { // A queued suspension must not reach the ledger after the resumption.
+	// A queued suspension must not reach the ledger after the resumption.
+	if err := s.withdrawals.flush(ctx); err != nil {
 		return err
 	}
 	if err := registry.One(s.cfg.Ledger.Call(ctx, personCall("resume", idOf(did)))); err != nil {
@@ -99,10 +111,10 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 // withdraws their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
 // follows later.
 func (s *Service) Erase(ctx context.Context, did string) error {
-	if err := s.settleDepartures(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
+	if err := s.departures.settle(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
 		return err
 	}
-	err := s.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return erase(ctx, tx, did) })
+	err := s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return erase(ctx, tx, did) })
 	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
 	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
 		return fmt.Errorf("removing deleted data from the database's files: %w", err)
@@ -129,4 +141,14 @@ func remove(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error)
 	}
 	_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, did)
 	return append(list, consents...), err
+}
+
+// scheduleErasure returns the withdrawals for the ledger. It records the action in the audit trail, unless that is empty.
+func (s *suspender) scheduleErasure(ctx context.Context, tx *store.Tx, did, action string) ([]withdrawal, error) {
+	tx.Change(`UPDATE persons SET erase_at = $2, was_suspended = suspended WHERE did = $1 AND erase_at = 0`,
+		did, s.cfg.now().Add(ErasureDelay).UnixMilli())
+	if action != "" {
+		s.cfg.Trail.Record(tx, audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.OK})
+	}
+	return s.signOutAndSuspend(ctx, tx, did)
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -31,19 +31,26 @@ const (
 // A withdrawal is a row of person_withdrawals.
 type withdrawal struct{ id, kind, subject, contract string }
 
+// A withdrawalQueue stores withdrawals, and sends them until the ledger has them.
+type withdrawalQueue struct {
+	cfg *Config
+
+	flushing sync.Mutex // held while withdrawals are sent
+}
+
 // withdraw runs a change and queues the withdrawals that it returns in one transaction, and then tries to send them.
-func (s *Service) withdraw(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
-	if err := s.queue(ctx, change); err != nil {
+func (q *withdrawalQueue) withdraw(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
+	if err := q.queue(ctx, change); err != nil {
 		return err
 	}
-	if err := s.flush(ctx); err != nil {
+	if err := q.flush(ctx); err != nil {
 		return reason.New(reason.WithdrawalPending, "%v", err)
 	}
 	return nil
 }
 
-func (s *Service) queue(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
-	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+func (q *withdrawalQueue) queue(ctx context.Context, change func(*store.Tx) ([]withdrawal, error)) error {
+	return store.Transact(ctx, q.cfg.DB, func(tx *store.Tx) error {
 		list, err := change(tx)
 		if err != nil {
 			return err
@@ -60,41 +67,30 @@ func (s *Service) queue(ctx context.Context, change func(*store.Tx) ([]withdrawa
 }
 
 // withdrawLater queues withdrawals for Run.
-func (s *Service) withdrawLater(ctx context.Context, list ...withdrawal) {
-	if err := s.queue(ctx, func(*store.Tx) ([]withdrawal, error) { return list, nil }); err != nil {
-		s.cfg.Logger.Error("cannot queue a withdrawal", "error", err)
+func (q *withdrawalQueue) withdrawLater(ctx context.Context, list ...withdrawal) {
+	if err := q.queue(ctx, func(*store.Tx) ([]withdrawal, error) { return list, nil }); err != nil {
+		q.cfg.Logger.Error("cannot queue a withdrawal", "error", err)
 	}
 }
 
-// Run deletes the subscribers who have moved to another operator or whose erasure is due, and retries the withdrawals
-// that have not reached the ledger, until ctx ends. It also removes the keys that are due.
-func (s *Service) Run(ctx context.Context) {
-	daemon.Every(ctx, s.cfg.Logger, "send withdrawals to the ledger", retryInterval, s.Maintain)
-}
-
-// Maintain does one round of Run's work.
-func (s *Service) Maintain(ctx context.Context) error {
-	return errors.Join(s.settleDepartures(ctx), s.eraseDue(ctx), s.flush(ctx), s.RemoveDueKeys(ctx))
-}
-
 // flush sends all queued withdrawals and deletes those that are done.
-func (s *Service) flush(ctx context.Context) error {
+func (q *withdrawalQueue) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	s.flushing.Lock()
-	defer s.flushing.Unlock()
+	q.flushing.Lock()
+	defer q.flushing.Unlock()
 	// Roles come first, so that a pseudonym cannot sign a grant after its grants were withdrawn.
-	queued, err := store.Collect(ctx, s.cfg.DB, func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
+	queued, err := store.Collect(ctx, q.cfg.DB, func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
 		`SELECT id, kind, subject, contract FROM person_withdrawals ORDER BY kind <> $1, id`, withdrawRole)
 	if err != nil || len(queued) == 0 {
 		return err
 	}
-	refusals, err := s.send(ctx, queued)
+	refusals, err := q.send(ctx, queued)
 	if err != nil {
 		return fmt.Errorf("sending withdrawals to the ledger: %w", err)
 	}
 	var failures []error
-	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+	err = store.Transact(ctx, q.cfg.DB, func(tx *store.Tx) error {
 		for i, w := range queued {
 			if !w.done(refusals[i]) {
 				failures = append(failures, refusals[i])
@@ -105,13 +101,13 @@ func (s *Service) flush(ctx context.Context) error {
 		return nil
 	})
 	if err == nil { // The deleted rows link an erased person to their pseudonyms.
-		err = store.Scrub(ctx, s.cfg.DB)
+		err = store.Scrub(ctx, q.cfg.DB)
 	}
 	return errors.Join(append(failures, err)...)
 }
 
 // send returns the ledger's answer to each withdrawal. The withdrawals of roles must come first.
-func (s *Service) send(ctx context.Context, queued []withdrawal) ([]error, error) {
+func (q *withdrawalQueue) send(ctx context.Context, queued []withdrawal) ([]error, error) {
 	var appointments []registry.Appointment
 	var calls []registry.Call
 	for _, w := range queued {
@@ -129,11 +125,11 @@ func (s *Service) send(ctx context.Context, queued []withdrawal) ([]error, error
 			calls = append(calls, personCall("suspend", w.subject))
 		}
 	}
-	first, err := s.cfg.Ledger.Appoint(ctx, appointments...)
+	first, err := q.cfg.Ledger.Appoint(ctx, appointments...)
 	if err != nil {
 		return nil, err
 	}
-	second, err := s.cfg.Ledger.Call(ctx, calls...)
+	second, err := q.cfg.Ledger.Call(ctx, calls...)
 	return append(first, second...), err
 }
 
