@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 const accountPath = "/account"
@@ -26,44 +27,58 @@ type account struct {
 	key     *person.Key // the key that signed in
 }
 
-func (p *Provider) mountAccount(mux *http.ServeMux) {
+// accountPages serves the pages on which a person manages their keys, consents and browsers.
+type accountPages struct {
+	cfg       *Config
+	pages     *pages.Renderer
+	sessions  *sessions
+	passkeys  *relyingParty
+	cookies   *cookies
+	responder *responder
+	browsers  *browsers
+	prompter  *prompter
+
+	wallets *credential.Issuer // nil unless ServeWallets was called
+}
+
+func (p *accountPages) mount(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", http.RedirectHandler(accountPath, http.StatusSeeOther))
-	mux.Handle("GET /account", p.page(p.showAccount))
-	mux.Handle("POST /account/sign-out", p.page(p.signOut))
-	mux.Handle("GET /account/lost", p.page(p.showLost))
+	mux.Handle("GET /account", p.responder.page(p.showAccount))
+	mux.Handle("POST /account/sign-out", p.responder.page(p.signOut))
+	mux.Handle("GET /account/lost", p.responder.page(p.showLost))
 	for name, change := range map[string]accountChange{"end-session": p.endSession, "withdraw": p.withdraw, "edit-key": p.editKey,
 		"lost": p.reportLost, "revoke-credentials": p.revokeCredentials} {
-		mux.Handle("POST /account/"+name, p.page(p.changing(change)))
+		mux.Handle("POST /account/"+name, p.responder.page(p.changing(change)))
 	}
-	mux.Handle("POST /account/wallet", p.page(p.managing(p.offerCredentials)))
-	mux.Handle("POST /account/passkey/options", p.script(p.managing(p.beginRegistration)))
-	mux.Handle("POST /account/passkey", p.script(p.managing(p.finishRegistration)))
+	mux.Handle("POST /account/wallet", p.responder.page(p.managing(p.offerCredentials)))
+	mux.Handle("POST /account/passkey/options", p.responder.script(p.managing(p.beginRegistration)))
+	mux.Handle("POST /account/passkey", p.responder.script(p.managing(p.finishRegistration)))
 }
 
 // openAccount turns an approved session into a visit, which is part of the browser's session.
-func (p *Provider) openAccount(w http.ResponseWriter, r *http.Request, s *session) error {
-	token, err := p.issue(w, r, s, accountLifetime)
+func (p *accountPages) openAccount(w http.ResponseWriter, r *http.Request, s *session) error {
+	token, err := p.browsers.issue(w, r, s, accountLifetime)
 	if err != nil {
 		return err
 	}
-	p.setCookie(w, p.siteCookie(accountCookie), token, "/", 0)
+	p.cookies.set(w, p.cookies.siteCookie(accountCookie), token, "/", 0)
 	http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	return nil
 }
 
 // account returns the browser's visit, or reason.LoginEnded.
-func (p *Provider) account(r *http.Request) (*account, error) {
-	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.siteCookie(accountCookie)))
+func (p *accountPages) account(r *http.Request) (*account, error) {
+	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.cookies.siteCookie(accountCookie)))
 	if is(err, reason.LoginNotPending) || err == nil && p.sessions.expired(s) {
 		err = reason.New(reason.LoginEnded, "")
 	}
 	if err == nil {
-		err = p.checkBrowser(r.Context(), s)
+		err = p.browsers.check(r.Context(), s)
 	}
 	if err != nil {
 		return nil, err
 	}
-	who, key, err := p.approver(r.Context(), s)
+	who, key, err := approver(r.Context(), p.cfg.Persons, s)
 	return &account{s, who, key}, err
 }
 
@@ -71,7 +86,7 @@ func (p *Provider) account(r *http.Request) (*account, error) {
 type accountChange func(context.Context, *http.Request, *account) error
 
 // changing makes a change for a signed-in person, and shows the account page again.
-func (p *Provider) changing(change accountChange) handler {
+func (p *accountPages) changing(change accountChange) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		a, err := p.account(r)
 		if err != nil {
@@ -89,7 +104,7 @@ func (p *Provider) changing(change accountChange) handler {
 }
 
 // managing wraps a handler that adds a key or a wallet. It admits only a visit that may do so.
-func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
+func (p *accountPages) managing(h func(http.ResponseWriter, *http.Request, *account) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		a, err := p.account(r)
 		if err != nil {
@@ -102,17 +117,17 @@ func (p *Provider) managing(h func(http.ResponseWriter, *http.Request, *account)
 	}
 }
 
-func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
+func (p *accountPages) showAccount(w http.ResponseWriter, r *http.Request) error {
 	a, err := p.account(r)
 	if is(err, reason.LoginEnded) {
-		return p.begin(w, r, p.sessions.draft(flowAccount, ask{ClientID: accountClient}), r.FormValue("lang"))
+		return p.cookies.begin(w, r, p.sessions.draft(flowAccount, ask{ClientID: accountClient}), r.FormValue("lang"))
 	}
 	if err != nil {
 		return err
 	}
-	token := cookie(r, p.siteCookie(departureCookie))
-	if m, err := p.moveIn(departureCookie, token); err == nil && a.person.Phone != "" {
-		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: p.displayName(m.Operator),
+	token := cookie(r, p.cookies.siteCookie(departureCookie))
+	if m, err := p.cookies.moveIn(departureCookie, token); err == nil && a.person.Phone != "" {
+		p.pages.Render(w, r, http.StatusOK, pages.Move{Phone: a.person.Phone, To: p.cfg.displayName(m.Operator),
 			Token: token, NoPasskey: !a.person.HasPasskey()})
 		return nil
 	}
@@ -133,7 +148,7 @@ func (p *Provider) showAccount(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-func (p *Provider) keysOf(a *account) (list []pages.Key) {
+func (p *accountPages) keysOf(a *account) (list []pages.Key) {
 	for _, k := range a.person.Keys {
 		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID(), RemoveAt: k.Removal.At}
 		if k.CoolingOff(p.cfg.Now()) {
@@ -145,7 +160,7 @@ func (p *Provider) keysOf(a *account) (list []pages.Key) {
 }
 
 // offerCredentials shows a credential offer as a link and as a QR code.
-func (p *Provider) offerCredentials(w http.ResponseWriter, r *http.Request, a *account) error {
+func (p *accountPages) offerCredentials(w http.ResponseWriter, r *http.Request, a *account) error {
 	if p.wallets == nil {
 		return reason.New(reason.BadRequest, "")
 	}
@@ -161,7 +176,7 @@ func (p *Provider) offerCredentials(w http.ResponseWriter, r *http.Request, a *a
 }
 
 // browsersOf lists the browsers in which a person is signed in, or from which an app still has tokens.
-func (p *Provider) browsersOf(ctx context.Context, a *account) (list []pages.Browser, err error) {
+func (p *accountPages) browsersOf(ctx context.Context, a *account) (list []pages.Browser, err error) {
 	all, err := p.sessions.of(ctx, a.person.DID)
 	for _, b := range all {
 		if b.Flow != flowBrowser || b.Local == nil || a.person.Key(b.Local.KeyID) == nil {
@@ -186,19 +201,19 @@ func (p *Provider) browsersOf(ctx context.Context, a *account) (list []pages.Bro
 }
 
 // endSession signs one of the person's browsers out.
-func (p *Provider) endSession(ctx context.Context, r *http.Request, a *account) error {
+func (p *accountPages) endSession(ctx context.Context, r *http.Request, a *account) error {
 	id := r.PostFormValue("session")
 	return p.endBrowsers(ctx, a, "by=account", func(b *session) bool { return b.id == id })
 }
 
 // endBrowsers signs out those of the person's browsers that match, including that of the visit.
-func (p *Provider) endBrowsers(ctx context.Context, a *account, detail string, match func(*session) bool) error {
+func (p *accountPages) endBrowsers(ctx context.Context, a *account, detail string, match func(*session) bool) error {
 	all, err := p.sessions.of(ctx, a.person.DID)
 	for _, b := range all {
 		switch {
 		case err != nil || b.Flow != flowBrowser || !match(b):
 		case b.id == a.session.Browser:
-			err = p.endBrowser(ctx, b, detail)
+			err = p.browsers.end(ctx, b, detail)
 		default:
 			err = p.endRemotely(ctx, b, all, a, detail)
 		}
@@ -207,7 +222,7 @@ func (p *Provider) endBrowsers(ctx context.Context, a *account, detail string, m
 }
 
 // removeKey removes a key, and signs out the browsers that depend on it. A removal that has to wait ends nothing yet.
-func (p *Provider) removeKey(ctx context.Context, a *account, id string) error {
+func (p *accountPages) removeKey(ctx context.Context, a *account, id string) error {
 	if err := p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, id); err != nil {
 		return err
 	}
@@ -221,7 +236,7 @@ func (p *Provider) removeKey(ctx context.Context, a *account, id string) error {
 }
 
 // consentedApps groups a person's current consents by app.
-func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App, err error) {
+func (p *accountPages) consentedApps(r *http.Request, a *account) (list []pages.App, err error) {
 	receipts, err := p.cfg.Persons.Consents(r.Context(), a.person.DID, "")
 	if err != nil {
 		return nil, err
@@ -240,7 +255,7 @@ func (p *Provider) consentedApps(r *http.Request, a *account) (list []pages.App,
 }
 
 // withdraw withdraws all consents to one app. A key in its cooling-off period can give consent, so it can withdraw it too.
-func (p *Provider) withdraw(ctx context.Context, r *http.Request, a *account) error {
+func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account) error {
 	app := r.PostFormValue("app")
 	if app == "" {
 		return reason.New(reason.BadRequest, "")
@@ -255,7 +270,7 @@ func (p *Provider) withdraw(ctx context.Context, r *http.Request, a *account) er
 }
 
 // editKey renames a key, removes it, or cancels its removal. The form's button says which.
-func (p *Provider) editKey(ctx context.Context, r *http.Request, a *account) error {
+func (p *accountPages) editKey(ctx context.Context, r *http.Request, a *account) error {
 	switch {
 	case a.key.CoolingOff(p.cfg.Now()):
 		return reason.New(reason.KeyCoolingOff, "")
@@ -267,13 +282,62 @@ func (p *Provider) editKey(ctx context.Context, r *http.Request, a *account) err
 	return p.cfg.Persons.RenameKey(ctx, a.person, r.PostFormValue("rename"), strings.TrimSpace(r.PostFormValue("name")))
 }
 
-func (p *Provider) signOut(w http.ResponseWriter, r *http.Request) error {
-	b, err := p.lastBrowser(r)
+func (p *accountPages) signOut(w http.ResponseWriter, r *http.Request) error {
+	b, err := p.browsers.last(r)
 	if b != nil {
-		err = p.signOutBrowser(w, r, b)
+		err = p.browsers.signOut(w, r, b)
 	}
 	if err == nil {
 		http.Redirect(w, r, accountPath, http.StatusSeeOther)
 	}
 	return err
+}
+
+func (p *accountPages) beginRegistration(w http.ResponseWriter, r *http.Request, a *account) error {
+	if p.passkeys == nil || len(a.person.Keys) == login.MaxKeys {
+		return reason.New(reason.PersonKeyLimit, "")
+	}
+	options, err := p.passkeys.creationOptions(r.Context(), a.person)
+	if err != nil {
+		return err
+	}
+	a.session.Challenge = options.Challenge.String()
+	if err := p.sessions.save(r.Context(), a.session); err != nil {
+		return err
+	}
+	p.responder.reply(w, ceremony{Options: options}, nil)
+	return nil
+}
+
+// finishRegistration checks a new passkey and asks the person to endorse it with a key that they have already.
+func (p *accountPages) finishRegistration(w http.ResponseWriter, r *http.Request, a *account) error {
+	var result ceremonyResult
+	if err := readJSON(r, &result); err != nil {
+		return err
+	}
+	challenge := a.session.Challenge
+	if challenge == "" {
+		return reason.New(reason.LoginNotPending, "")
+	}
+	a.session.Challenge = ""
+	if err := p.sessions.save(r.Context(), a.session); err != nil {
+		return err
+	}
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: a.person}, challenge, result.Credential)
+	if err != nil {
+		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
+	}
+	s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient})
+	s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: *passkey, Version: a.person.Version}
+	method := methodPhone
+	if a.key.Kind == login.Passkey {
+		method = methodPasskey
+	}
+	if err := p.cookies.bind(w, r, s); err != nil {
+		return err
+	}
+	if err := p.prompter.askPerson(r.Context(), s, method, a.person.Phone, nil); err != nil {
+		return err
+	}
+	return p.responder.next(w, s)
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -28,9 +29,19 @@ func (r *Registration) visitors(self string) []string {
 	return slices.DeleteFunc(slices.Clone(r.Operators), func(name string) bool { return name == self })
 }
 
-// checkAdmission checks the fields Operators and Group. An operator that was listed before may have left the directory.
-func (p *Provider) checkAdmission(ctx context.Context, r *Registration, before []string) error {
-	visitors := r.visitors(p.cfg.Ledger.Operator())
+// admission decides whom an app admits.
+type admission struct {
+	cfg      *Config
+	numbers  *numbers.Service
+	sessions *sessions
+	peers    *peers
+	clients  *clients
+}
+
+// checkRegistration checks the fields Operators and Group. An operator that was listed before may have left the
+// directory.
+func (ad *admission) checkRegistration(ctx context.Context, r *Registration, before []string) error {
+	visitors := r.visitors(ad.cfg.Ledger.Operator())
 	switch {
 	case len(r.Operators) > maxAppOperators:
 		return reason.New(reason.BadApp, "an app can list %d operators, not %d", maxAppOperators, len(r.Operators))
@@ -44,9 +55,9 @@ func (p *Provider) checkAdmission(ctx context.Context, r *Registration, before [
 		if name == RangeHolders || slices.Contains(before, name) {
 			continue
 		}
-		_, err := p.other(name)
-		if err != nil && p.cfg.Ledger.Refresh(ctx) == nil { // It may have published its issuer a moment ago.
-			_, err = p.other(name)
+		_, err := ad.peers.other(name)
+		if err != nil && ad.cfg.Ledger.Refresh(ctx) == nil { // It may have published its issuer a moment ago.
+			_, err = ad.peers.other(name)
 		}
 		if is(err, reason.UntrustedOperator) {
 			return reason.New(reason.BadApp, "no operator %.64q has switched login on; see quorate org list", name)
@@ -58,18 +69,18 @@ func (p *Provider) checkAdmission(ctx context.Context, r *Registration, before [
 }
 
 // admitsOperator reports whether an app admits the subscribers of another operator.
-func (p *Provider) admitsOperator(app *clientRecord, home string) (bool, error) {
-	visitors := app.visitors(p.cfg.Ledger.Operator())
+func (ad *admission) admitsOperator(app *clientRecord, home string) (bool, error) {
+	visitors := app.visitors(ad.cfg.Ledger.Operator())
 	if listed := slices.Contains(visitors, home); listed || !slices.Contains(visitors, RangeHolders) {
 		return listed, nil
 	}
-	return p.numbers.HoldsRange(home)
+	return ad.numbers.HoldsRange(home)
 }
 
 // admit returns reason.NotAdmitted unless an app admits a person. The visit is nil for the operator's own subscriber.
-func (p *Provider) admit(ctx context.Context, app *clientRecord, did string, from *visit) error {
+func (ad *admission) admit(ctx context.Context, app *clientRecord, did string, from *visit) error {
 	if from != nil {
-		if admitted, err := p.admitsOperator(app, from.Operator); admitted || err != nil {
+		if admitted, err := ad.admitsOperator(app, from.Operator); admitted || err != nil {
 			return err
 		}
 		return reason.New(reason.NotAdmitted, "the app does not admit the subscribers of %.64q", from.Operator)
@@ -77,58 +88,49 @@ func (p *Provider) admit(ctx context.Context, app *clientRecord, did string, fro
 	if app.Group == "" {
 		return nil
 	}
-	if groups, err := p.cfg.Persons.Groups(ctx, did); slices.Contains(groups, app.Group) || err != nil {
+	if groups, err := ad.cfg.Persons.Groups(ctx, did); slices.Contains(groups, app.Group) || err != nil {
 		return err
 	}
 	return reason.New(reason.NotAdmitted, "the person is not in the group %s", app.Group)
 }
 
-// checkAdmitted is admit for the person of a session. A login for another operator's app is that operator's concern.
-func (p *Provider) checkAdmitted(ctx context.Context, s *session) error {
+// check is admit for the person of a session. A login for another operator's app is that operator's concern.
+func (ad *admission) check(ctx context.Context, s *session) error {
 	if s.Flow == flowOperator {
 		return nil
 	}
-	app, err := p.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, s)
 	if err != nil {
 		return err
 	}
-	return p.admit(ctx, app, s.DID, s.Remote)
-}
-
-// appOf returns the record of a session's app, which must be the operator's own. It reads the database only if this
-// request has not done so already.
-func (p *Provider) appOf(ctx context.Context, s *session) (*clientRecord, error) {
-	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok && x.appID == s.Ask.ClientID {
-		return x.app, nil
-	}
-	return p.registered(ctx, s.Ask.ClientID)
+	return ad.admit(ctx, app, s.DID, s.Remote)
 }
 
 // denyUnlessAdmitted denies an approved session if its app does not admit the person, so that the app gets no code.
-func (p *Provider) denyUnlessAdmitted(ctx context.Context, s *session, app *clientRecord) error {
+func (ad *admission) denyUnlessAdmitted(ctx context.Context, s *session, app *clientRecord) error {
 	if s.State != stateApproved {
 		return nil
 	}
-	if err := p.admit(ctx, app, s.DID, s.Remote); !is(err, reason.NotAdmitted) {
+	if err := ad.admit(ctx, app, s.DID, s.Remote); !is(err, reason.NotAdmitted) {
 		return err
 	}
 	s.conclude(s.DID, reason.NotAdmitted.String(), "group="+app.Group)
 	s.Refusal, s.DID, s.Subject, s.Local, s.Remote = reason.NotAdmitted, "", "", nil, nil
-	return p.deny(ctx, s)
+	return ad.sessions.deny(ctx, s)
 }
 
 // homes returns the other operators whose subscribers a session's app admits.
-func (p *Provider) homes(ctx context.Context, s *session) (homes []Operator, err error) {
-	others, err := p.others()
+func (ad *admission) homes(ctx context.Context, s *session) (homes []Operator, err error) {
+	others, err := ad.peers.others()
 	if err != nil || len(others) == 0 {
 		return nil, err
 	}
-	app, err := p.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	for _, o := range others {
-		if admitted, err := p.admitsOperator(app, o.Name); err != nil {
+		if admitted, err := ad.admitsOperator(app, o.Name); err != nil {
 			return nil, err
 		} else if admitted {
 			homes = append(homes, o)
@@ -138,21 +140,21 @@ func (p *Provider) homes(ctx context.Context, s *session) (homes []Operator, err
 }
 
 // home returns another operator if a session's app admits its subscribers, and otherwise reason.NotAdmitted.
-func (p *Provider) home(ctx context.Context, s *session, name string) (*Operator, error) {
-	home, err := p.other(name)
+func (ad *admission) home(ctx context.Context, s *session, name string) (*Operator, error) {
+	home, err := ad.peers.other(name)
 	if err != nil {
 		return nil, err
 	}
-	app, err := p.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	return home, p.admit(ctx, app, "", &visit{Operator: name})
+	return home, ad.admit(ctx, app, "", &visit{Operator: name})
 }
 
 // visitorScopes returns the scopes that a home operator can answer, so that nobody is asked for a claim in vain.
-func (p *Provider) visitorScopes(scopes []string, home string) []string {
-	if !slices.Contains(p.cfg.TrustEmailFrom, home) {
+func (ad *admission) visitorScopes(scopes []string, home string) []string {
+	if !slices.Contains(ad.cfg.TrustEmailFrom, home) {
 		scopes = withoutScope(scopes, "email")
 	}
 	return withoutScope(scopes, scopeGroups)
@@ -163,13 +165,13 @@ func withoutScope(scopes []string, scope string) []string {
 }
 
 // screenVisitor removes from a home operator's release what this operator must not sign on that operator's word.
-func (p *Provider) screenVisitor(r *release, scopes []string, home string) error {
-	r.Claims = intersect(r.Claims, claimsOf(p.visitorScopes(scopes, home)))
-	if !slices.Contains(p.cfg.TrustEmailFrom, home) {
+func (ad *admission) screenVisitor(r *release, scopes []string, home string) error {
+	r.Claims = intersect(r.Claims, claimsOf(ad.visitorScopes(scopes, home)))
+	if !slices.Contains(ad.cfg.TrustEmailFrom, home) {
 		r.Attributes = person.WithoutAccountNames(r.Attributes)
 	}
 	r.Attributes = pick(r.Attributes, r.Claims)
-	holds, err := p.numbers.HoldsRange(home)
+	holds, err := ad.numbers.HoldsRange(home)
 	if !holds {
 		r.Line = nil
 	}

@@ -35,13 +35,13 @@ func (b *tab) approveAll(s *subscriber, number string) *tab {
 func (o *operator) forge(to *operator, alter func(*release)) {
 	mux := http.NewServeMux()
 	mux.Handle("/", o.Provider)
-	mux.Handle(releasePath, serveJSON(o.Provider, func(ctx context.Context, in envelope) (envelope, error) {
+	mux.Handle(releasePath, serveJSON(o.responder, func(ctx context.Context, in envelope) (envelope, error) {
 		var response releaseResponse
-		testkit.Must(to.open(typeRelease, testkit.Must(o.releaseToOperator(ctx, in)).JWT, &response))
+		testkit.Must(to.peers.open(typeRelease, testkit.Must(o.releaser.releaseToOperator(ctx, in)).JWT, &response))
 		alter(response.Release)
-		return envelope{testkit.Must(o.seal(typeRelease, to.cfg.Ledger.Operator(), response))}, nil
+		return envelope{testkit.Must(o.peers.seal(typeRelease, to.cfg.Ledger.Operator(), response))}, nil
 	}))
-	o.current.Store(&Provider{keyChecks: o.keyChecks, handler: mux})
+	o.current.Store(&Provider{keys: o.keys, handler: mux})
 }
 
 func TestVisitorsAccountNamesNeedTrust(t *testing.T) {
@@ -90,7 +90,7 @@ func TestHomeKeepsGroupsFromOtherOperators(t *testing.T) {
 	one, two, bob, shop := setupTwo(t)
 	greedy := referral{RequestID: strings.Repeat("a", idLength), ClientID: shop.ID,
 		Scopes: []string{"openid", "groups"}}
-	sealed := testkit.Must(one.seal(typeReferral, "op-two", greedy))
+	sealed := testkit.Must(one.peers.seal(typeReferral, "op-two", greedy))
 	newTab().open(two.cfg.Issuer+referralPath+"?request="+sealed).enter(bobNumber, "groups")
 	if offered := bob.request().Approval.Claims; len(offered) > 0 {
 		t.Errorf("op-two offers %v to op-one's app", offered)
@@ -130,7 +130,7 @@ func TestIntranetAppHasNoVisitors(t *testing.T) {
 
 		t.Log("op-two signs its subscriber in all the same")
 		ref := referral{RequestID: page[len(page)-idLength:], ClientID: wiki.ID, Scopes: []string{"openid"}, Nonce: "n"}
-		b.open(two.cfg.Issuer + referralPath + "?request=" + testkit.Must(one.seal(typeReferral, "op-two", ref)))
+		b.open(two.cfg.Issuer + referralPath + "?request=" + testkit.Must(one.peers.seal(typeReferral, "op-two", ref)))
 		if code := b.approveAll(bob, bobNumber).result("code"); code != "" || b.url != page+"/return" {
 			t.Errorf("with %+v, the visitor ends at %s with the code %q", r, b.url, code)
 		}

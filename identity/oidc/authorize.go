@@ -4,7 +4,6 @@ package oidc
 // It would refuse unknown scopes and expired hints, and ignore other demands, so the remaining parameters are read here.
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -13,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
 	"github.com/quorate-pki/quorate/identity/apps"
@@ -156,7 +153,7 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 		}
 	}
 	if token := form.Get("id_token_hint"); token != "" {
-		hint := pr.idTokenHint(token)
+		hint := pr.keys.idTokenHint(token)
 		if hint == nil || hint.ClientID != a.ClientID {
 			return a, invalidRequest("id_token_hint must be an ID token of this app, signed with a key that is still published")
 		}
@@ -207,26 +204,6 @@ func resourcesOf(form url.Values, origins ...string) ([]string, error) {
 	return resources, nil
 }
 
-// A hint is an ID token that an app has sent back.
-type hint struct {
-	Issuer   string `json:"iss"`
-	Subject  string `json:"sub"`
-	ClientID string `json:"aud"`
-	AuthTime int64  `json:"auth_time"` // only ID tokens have it
-
-	SessionID string `json:"sid"` // empty after a login without a browser
-}
-
-// idTokenHint verifies one of the provider's ID tokens, or returns nil. The token may have expired.
-func (p *Provider) idTokenHint(token string) *hint {
-	var h hint
-	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256, jose.ES256})
-	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: p.keys.Load().public}, &h) != nil || h.Issuer != p.cfg.Issuer || h.AuthTime == 0 {
-		return nil
-	}
-	return &h
-}
-
 // redirectsTo reports whether a URI is among an app's registered ones. A native app chooses its loopback port anew for
 // each request (RFC 8252, section 7.3).
 func redirectsTo(kind string, registered []string, uri string) bool {
@@ -259,53 +236,24 @@ func (pr *protocol) authenticate(_ http.ResponseWriter, r *http.Request, as *goi
 		if !phonePattern.MatchString(number) {
 			number = ""
 		}
-		err = pr.enter(x.w, r, s, number)
+		err = pr.signOn.enter(x.w, r, s, number)
 	}
 	if err != nil {
-		return goidc.StatusFailure, pr.protocolError(err)
+		return goidc.StatusFailure, pr.responder.protocolError(err)
 	}
 	return goidc.StatusPending, nil
 }
 
-// finish sends the browser of an approved or denied session to the app. The caller has checked the browser.
-func (p *Provider) finish(w http.ResponseWriter, r *http.Request, s *session) error {
-	app, err := p.checkRedirect(r.Context(), s.Ask)
-	if err == nil {
-		err = p.denyUnlessAdmitted(r.Context(), s, app)
-	}
-	if err != nil {
-		return err
-	}
-	if s.State != stateApproved {
-		p.respond(w, r, s.Ask, errorParameters(p.protocol.protocolError(s.denial())))
-		return nil
-	}
-	code, err := p.issue(w, r, s, answerLifetime)
-	if err == nil {
-		p.respond(w, r, s.Ask, url.Values{"code": {code}})
-	}
-	return err
-}
-
-// checkRedirect returns the app of a request, unless it has given up the redirect URI since the login began.
-func (p *Provider) checkRedirect(ctx context.Context, a ask) (*clientRecord, error) {
-	app, err := p.client(ctx, a.ClientID)
-	if err == nil && !redirectsTo(app.Kind, app.RedirectURIs, a.RedirectURI) {
-		return nil, reason.New(reason.BadOAuthRequest, "the redirect URI is no longer registered")
-	}
-	return app, err
-}
-
 // respond delivers an authorization response in the request's response mode. The redirect URI must have been checked.
-func (p *Provider) respond(w http.ResponseWriter, r *http.Request, a ask, parameters url.Values) {
-	parameters.Set("iss", p.cfg.Issuer) // RFC 9207
+func (re *responder) respond(w http.ResponseWriter, r *http.Request, a ask, parameters url.Values) {
+	parameters.Set("iss", re.cfg.Issuer) // RFC 9207
 	if a.State != "" {
 		parameters.Set("state", a.State)
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	switch goidc.ResponseMode(a.ResponseMode) {
 	case goidc.ResponseModeFormPost: // The library's page has an inline script and no content security policy.
-		p.pages.Render(w, r, http.StatusOK, pages.FormPost{Action: a.RedirectURI, Fields: parameters})
+		re.pages.Render(w, r, http.StatusOK, pages.FormPost{Action: a.RedirectURI, Fields: parameters})
 	case goidc.ResponseModeFragment:
 		http.Redirect(w, r, a.RedirectURI+"#"+parameters.Encode(), http.StatusSeeOther)
 	default:

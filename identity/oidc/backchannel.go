@@ -6,8 +6,6 @@ package oidc
 import (
 	"cmp"
 	"context"
-	"crypto/aes"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,31 +42,6 @@ const (
 	noticesAtOnce     = 16  // to one recipient
 	maxVisitsInNotice = 500 // so that the message stays below maxBody
 )
-
-// sessionID returns the claim sid: the id of a browser's session, encrypted with a key of the recipient's own. Two apps
-// therefore cannot link a person by it. The result is "" for a login without a browser.
-func (p *Provider) sessionID(browser, recipient string) string {
-	return p.cryptSessionID(browser, recipient, true)
-}
-
-// browserID is the inverse of sessionID.
-func (p *Provider) browserID(sid, recipient string) string {
-	return p.cryptSessionID(sid, recipient, false)
-}
-
-func (p *Provider) cryptSessionID(id, recipient string, encrypt bool) string {
-	block, err := hex.DecodeString(id)
-	if err != nil || len(block) != aes.BlockSize {
-		return ""
-	}
-	cipher, _ := aes.NewCipher(digest(keyedHash(p.targetKey, "sid "+recipient))) // The key has 32 bytes.
-	if encrypt {
-		cipher.Encrypt(block, block)
-	} else {
-		cipher.Decrypt(block, block)
-	}
-	return hex.EncodeToString(block)
-}
 
 // A logoutNotice tells one party that a browser's session has ended. It has one of three forms.
 type logoutNotice struct {
@@ -117,9 +90,24 @@ func logoutNotices(b *session, all []*session) (notices []logoutNotice) {
 	return notices
 }
 
-// queueNotices stores notices about a person. Erasing the person deletes them.
-func (p *Provider) queueNotices(tx *store.Tx, did string, notices []logoutNotice) {
-	now := p.cfg.Now()
+// A logoutQueue stores and delivers the notices of logouts. It owns the table oidc_logouts.
+type logoutQueue struct {
+	cfg      *Config
+	reader   *store.Statements
+	writer   *store.Writer
+	web      *http.Client
+	sessions *sessions
+	hasher   *hasher
+	keys     *tokenKeys
+	peers    *peers
+	clients  *clients
+
+	couriers couriers
+}
+
+// queue stores notices about a person. Erasing the person deletes them.
+func (lq *logoutQueue) queue(tx *store.Tx, did string, notices []logoutNotice) {
+	now := lq.cfg.Now()
 	for _, n := range notices {
 		data, err := json.Marshal(n)
 		tx.Fail(err)
@@ -135,29 +123,32 @@ type couriers struct {
 	running sync.WaitGroup
 }
 
-// dispatchNotices starts a courier for each recipient that has a notice due.
-func (p *Provider) dispatchNotices(ctx context.Context) error {
-	recipients, err := store.Collect(ctx, p.reader, store.Single[string],
-		`SELECT DISTINCT recipient FROM oidc_logouts WHERE next_at <= $1`, p.cfg.Now().UnixMilli())
+// dispatch starts a courier for each recipient that has a notice due.
+func (lq *logoutQueue) dispatch(ctx context.Context) error {
+	recipients, err := store.Collect(ctx, lq.reader, store.Single[string],
+		`SELECT DISTINCT recipient FROM oidc_logouts WHERE next_at <= $1`, lq.cfg.Now().UnixMilli())
 	if err == nil && len(recipients) > 0 {
-		_, err = p.keyChecks.Do(ctx, struct{}{})
+		err = lq.keys.refresh(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	for _, recipient := range recipients {
-		if _, busy := p.couriers.busy.LoadOrStore(recipient, true); busy {
+		if _, busy := lq.couriers.busy.LoadOrStore(recipient, true); busy {
 			continue
 		}
-		p.couriers.running.Go(func() {
-			defer p.couriers.busy.Delete(recipient)
-			if err := p.deliverNotices(ctx, recipient); err != nil && ctx.Err() == nil {
-				p.cfg.Logger.Warn("cannot deliver a logout notice", "recipient", recipient, "error", err)
+		lq.couriers.running.Go(func() {
+			defer lq.couriers.busy.Delete(recipient)
+			if err := lq.deliver(ctx, recipient); err != nil && ctx.Err() == nil {
+				lq.cfg.Logger.Warn("cannot deliver a logout notice", "recipient", recipient, "error", err)
 			}
 		})
 	}
 	return nil
 }
+
+// wait returns when all couriers have ended.
+func (lq *logoutQueue) wait() { lq.couriers.running.Wait() }
 
 // A queuedNotice is a row of oidc_logouts.
 type queuedNotice struct {
@@ -168,19 +159,19 @@ type queuedNotice struct {
 
 func (n *queuedNotice) columns() []any { return []any{&n.id, &n.attempts, store.JSON(&n.logoutNotice)} }
 
-// deliverNotices sends a recipient its due notices, until none is left or one fails.
-func (p *Provider) deliverNotices(ctx context.Context, recipient string) error {
+// deliver sends a recipient its due notices, until none is left or one fails.
+func (lq *logoutQueue) deliver(ctx context.Context, recipient string) error {
 	for {
-		due, err := store.Collect(ctx, p.reader, (*queuedNotice).columns, `SELECT id, attempts, data FROM oidc_logouts
+		due, err := store.Collect(ctx, lq.reader, (*queuedNotice).columns, `SELECT id, attempts, data FROM oidc_logouts
 			WHERE recipient = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
-			recipient, p.cfg.Now().UnixMilli(), noticesAtOnce)
+			recipient, lq.cfg.Now().UnixMilli(), noticesAtOnce)
 		if err != nil || len(due) == 0 {
 			return err
 		}
 		errs := make([]error, len(due))
 		var attempts sync.WaitGroup
 		for i, n := range due {
-			attempts.Go(func() { errs[i] = p.attemptNotice(ctx, n) })
+			attempts.Go(func() { errs[i] = lq.attempt(ctx, n) })
 		}
 		attempts.Wait()
 		if err := cmp.Or(errs...); err != nil {
@@ -192,41 +183,41 @@ func (p *Provider) deliverNotices(ctx context.Context, recipient string) error {
 // errNoticeRefused marks a failure that another attempt would repeat.
 var errNoticeRefused = errors.New("the app refuses the logout token")
 
-// attemptNotice sends a notice, unless another instance has taken it. It schedules the next attempt beforehand, so a
+// attempt sends a notice, unless another instance has taken it. It schedules the next attempt beforehand, so a
 // crash loses nothing.
-func (p *Provider) attemptNotice(ctx context.Context, n queuedNotice) error {
+func (lq *logoutQueue) attempt(ctx context.Context, n queuedNotice) error {
 	pause := min(firstNoticePause<<min(n.attempts, 10), longestPause)
-	taken, err := p.writer.Exec(ctx, `UPDATE oidc_logouts SET attempts = attempts + 1, next_at = $3
-		WHERE id = $1 AND attempts = $2`, n.id, n.attempts, p.cfg.Now().Add(pause).UnixMilli())
+	taken, err := lq.writer.Exec(ctx, `UPDATE oidc_logouts SET attempts = attempts + 1, next_at = $3
+		WHERE id = $1 AND attempts = $2`, n.id, n.attempts, lq.cfg.Now().Add(pause).UnixMilli())
 	if !taken || err != nil {
 		return err
 	}
 	switch {
 	case n.ClientID != "":
-		err = p.notifyApp(ctx, n.logoutNotice)
+		err = lq.notifyApp(ctx, n.logoutNotice)
 	case n.Home != nil:
-		err = p.signOutAtHome(ctx, n.Home)
+		err = lq.peers.signOutAtHome(ctx, n.Home)
 	default:
 		q := question{visitsEndedPath, typeVisitsEnded, typeLoggedOut}
-		err = p.askHome(ctx, n.Operator, q, logoutNotice{Visits: n.Visits}, new(struct{}))
+		err = lq.peers.askHome(ctx, n.Operator, q, logoutNotice{Visits: n.Visits}, new(struct{}))
 	}
 	if err != nil && !errors.Is(err, errNoticeRefused) {
 		return err
 	}
-	_, failure := p.writer.Exec(ctx, `DELETE FROM oidc_logouts WHERE id = $1`, n.id)
+	_, failure := lq.writer.Exec(ctx, `DELETE FROM oidc_logouts WHERE id = $1`, n.id)
 	return cmp.Or(failure, err)
 }
 
 // notifyApp posts a logout token to an app (section 2.5), if the app has a URI for that.
-func (p *Provider) notifyApp(ctx context.Context, n logoutNotice) error {
-	app, err := p.client(ctx, n.ClientID)
+func (lq *logoutQueue) notifyApp(ctx context.Context, n logoutNotice) error {
+	app, err := lq.clients.get(ctx, n.ClientID)
 	if is(err, reason.UnknownApp, reason.AppUnproved) || err == nil && app.BackchannelLogoutURI == "" {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	token, err := p.logoutToken(n, jose.SignatureAlgorithm(app.IDTokenAlg))
+	token, err := lq.logoutToken(n, jose.SignatureAlgorithm(app.IDTokenAlg))
 	if err != nil {
 		return err
 	}
@@ -236,7 +227,7 @@ func (p *Provider) notifyApp(ctx context.Context, n logoutNotice) error {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	resp, err := p.web.Do(req)
+	resp, err := lq.web.Do(req)
 	if err != nil {
 		return err
 	}
@@ -251,38 +242,26 @@ func (p *Provider) notifyApp(ctx context.Context, n logoutNotice) error {
 }
 
 // logoutToken signs a logout token (section 2.4) with the algorithm of the app's ID tokens.
-func (p *Provider) logoutToken(n logoutNotice, alg jose.SignatureAlgorithm) (string, error) {
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: p.keys.Load().signer(alg)},
+func (lq *logoutQueue) logoutToken(n logoutNotice, alg jose.SignatureAlgorithm) (string, error) {
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: lq.keys.ring().signer(alg)},
 		new(jose.SignerOptions).WithType(typeLogoutToken))
 	if err != nil {
 		return "", err
 	}
-	now := p.cfg.Now()
-	return jwt.Signed(signer).Claims(map[string]any{"iss": p.cfg.Issuer, "aud": n.ClientID, "jti": login.NewID(),
+	now := lq.cfg.Now()
+	return jwt.Signed(signer).Claims(map[string]any{"iss": lq.cfg.Issuer, "aud": n.ClientID, "jti": login.NewID(),
 		"iat": now.Unix(), "exp": now.Add(logoutTokenLife).Unix(), "events": map[string]any{logoutEvent: struct{}{}},
-		"sub": n.Subject, "sid": p.sessionID(n.Browser, n.ClientID)}).Serialize()
+		"sub": n.Subject, "sid": lq.hasher.sessionID(n.Browser, n.ClientID)}).Serialize()
 }
 
-// endVisits ends the browser sessions of a visitor who has signed out at their home operator.
-func (p *Provider) endVisits(ctx context.Context, in envelope) (out envelope, err error) {
-	var n logoutNotice
-	from, err := p.open(typeVisitsEnded, in.JWT, &n)
-	if err != nil {
-		return out, err
-	}
-	for _, id := range n.Visits[:min(len(n.Visits), maxVisitsInNotice)] {
-		s, err := p.sessions.get(ctx, id)
-		if err == nil && s.Remote != nil && s.Remote.Operator == from.Name {
-			var b *session
-			if b, err = p.browserByID(ctx, s.Browser); b != nil {
-				b.Remote = nil // The home operator needs no notice.
-				err = p.endBrowser(ctx, b, "by="+from.Name)
-			}
-		}
-		if err != nil && !is(err, reason.LoginNotPending) {
-			return out, err
+// announceSignOut is a person.SignOut. It queues the notices for the logins that the operator has ended.
+func (lq *logoutQueue) announceSignOut(tx *store.Tx, did, keyID string) {
+	all := slices.DeleteFunc(lq.sessions.within(tx, did), func(s *session) bool {
+		return keyID != "" && (s.Local == nil || s.Flow != flowBrowser && s.Local.KeyID != keyID)
+	})
+	for _, b := range all {
+		if b.Flow == flowBrowser {
+			lq.queue(tx, did, logoutNotices(b, all))
 		}
 	}
-	out.JWT, err = p.seal(typeLoggedOut, from.Name, struct{}{})
-	return out, err
 }

@@ -62,7 +62,7 @@ func TestBankBringsItsOwnPeople(t *testing.T) {
 	})
 	has(t, shop.claims(shop.refresh(tokens)), "name", "Carol", "phone_number", nil, "phone_number_verified", nil)
 	s := testkit.Must(one.sessions.named(ctx, tokens.text("refresh_token")))
-	if line := testkit.Must(one.release(ctx, s, false)).Line; line != nil {
+	if line := testkit.Must(one.releaser.release(ctx, s, false)).Line; line != nil {
 		t.Errorf("the CAMARA APIs would answer with %+v", line)
 	}
 }
@@ -74,8 +74,8 @@ func TestNoNumberReachesABank(t *testing.T) {
 	request := one.enrol(aliceNumber, "Alice").porting(bank, nil)
 	expect(t, errOf(bank.PortIn(ctx, request)), reason.NumberNotHeld)
 	expect(t, errOf(bank.NewPortingLink(ctx, aliceNumber, "op-one")), reason.NumberNotHeld)
-	sealed := testkit.Must(bank.seal(typePorting, "op-one", request))
-	expect(t, errOf(one.portOut(ctx, envelope{sealed})), reason.NumberNotHeld)
+	sealed := testkit.Must(bank.peers.seal(typePorting, "op-one", request))
+	expect(t, errOf(one.porting.portOut(ctx, envelope{sealed})), reason.NumberNotHeld)
 
 	t.Log("not even the range's holder can give the bank a number")
 	const number = "+8613800000077"
@@ -91,7 +91,7 @@ func TestPersonWithoutANumberCannotPort(t *testing.T) {
 	one, bank := w.operator("op-one"), w.operator("bank")
 	did, key := bank.invite(person.Enrolment{ID: "C-1042"})
 	who, b := testkit.Must(bank.cfg.Persons.Get(ctx, did)), bank.visitWithPasskey(key)
-	move := testkit.Must(one.seal(typeMove, "bank", who.Keys[0].Key))
+	move := testkit.Must(one.peers.seal(typeMove, "bank", who.Keys[0].Key))
 	if b.open(bank.cfg.Issuer + portOutPath + "?request=" + move); strings.Contains(b.body, portOutPath) {
 		t.Error("the account page offers to port")
 	}

@@ -3,11 +3,16 @@ package oidc
 // This file reaches a person's phone through the operator's own systems.
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/internal/share"
@@ -24,8 +29,21 @@ type Phones struct {
 	Dialling
 }
 
+// A prompter sends requests to people, by the methods that the operator has set up.
+type prompter struct {
+	cfg       *Config
+	writer    *store.Writer
+	sessions  *sessions
+	hasher    *hasher
+	clients   *clients
+	passkeys  *relyingParty
+	approvals *approvals
+
+	prompts *prompts
+}
+
 // offers reports whether the operator has set a method up.
-func (p *Provider) offers(method string) bool {
+func (p *prompter) offers(method string) bool {
 	switch phones := p.cfg.Phones; method {
 	case methodPhone:
 		return phones.App || phones.SIM != nil
@@ -42,13 +60,13 @@ func promptOf(r *phone.Request) callout.Prompt {
 }
 
 // announce makes the next save of a waiting session queue its event for the webhook, if it has one.
-func (p *Provider) announce(ctx context.Context, s *session, number string) (err error) {
+func (p *prompter) announce(ctx context.Context, s *session, number string) (err error) {
 	e := callout.Event{Type: callout.LoginRequest, Data: callout.Data{Phone: number, Expires: s.Deadline, Language: s.language}}
 	switch {
 	case s.Method == methodLink:
 		e.Type, e.Data.URL = callout.OnboardingLink, p.onboardingURL(s, number)
 	case s.Method == methodPhone && p.cfg.Phones.Webhook != nil && (p.cfg.Phones.App || s.ByPasskey):
-		r, err := p.request(s)
+		r, err := p.approvals.request(s)
 		if err != nil {
 			return err
 		}
@@ -56,12 +74,12 @@ func (p *Provider) announce(ctx context.Context, s *session, number string) (err
 			e.Data.URL = p.cfg.Issuer + approvalPath + s.id
 		}
 	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App: // A request that takes no pass to the SIM must not count.
-		_, err := p.app(s)
+		_, err := p.clients.app(s)
 		return err
 	default:
 		return nil
 	}
-	e.Data.Pass = p.passFor(s, number)
+	e.Data.Pass = p.hasher.passFor(s, number)
 	lane := callout.Apps
 	if s.anonymous() {
 		lane = callout.Anonymous
@@ -94,7 +112,7 @@ func newPrompts() *prompts {
 
 // promptSIM asks the SIM of a number to approve a stored session. It works in the background, so that the browser's
 // response is the same for every number.
-func (p *Provider) promptSIM(s session, number string) {
+func (p *prompter) promptSIM(s session, number string) {
 	p.prompts.running.Go(func() {
 		err := p.askSIM(p.prompts.ctx, &s, number)
 		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
@@ -104,12 +122,12 @@ func (p *Provider) promptSIM(s session, number string) {
 	})
 }
 
-func (p *Provider) askSIM(ctx context.Context, s *session, number string) error {
+func (p *prompter) askSIM(ctx context.Context, s *session, number string) error {
 	who, err := p.cfg.Persons.ByPhone(ctx, number)
 	if err != nil || who.Status != login.Active || !who.HasCard() {
 		return err
 	}
-	r, err := p.request(s)
+	r, err := p.approvals.request(s)
 	if err != nil {
 		return err
 	}
@@ -121,26 +139,26 @@ func (p *Provider) askSIM(ctx context.Context, s *session, number string) error 
 	}
 	consent := r.Consent(nil)
 	question := callout.SignRequest{Phone: number, Expires: s.Deadline.UTC().Truncate(time.Second), Prompt: promptOf(r)}
-	question.Code, question.Pass = s.Code, p.passFor(s, number)
+	question.Code, question.Pass = s.Code, p.hasher.passFor(s, number)
 	a, err := p.callSIM(ctx, s, question, r.ApprovalMessage(consent), keys)
 	switch {
 	case err == nil && a.Result == callout.Signed: // This checks the typed code, and the session and the person again.
-		_, err = p.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: a.Code, Consent: consent, KeyID: a.KeyID,
-			Signature: login.Signature{Value: a.Signature}})
+		_, err = p.approvals.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: a.Code, Consent: consent,
+			KeyID: a.KeyID, Signature: login.Signature{Value: a.Signature}})
 	case err == nil && a.Result == callout.Declined:
 		s.conclude(who.DID, "denied", "method="+s.Method)
-		err = p.deny(ctx, s)
+		err = p.sessions.deny(ctx, s)
 	case s.Flow == flowCIBA && !s.ByPasskey && !p.cfg.Phones.App:
 		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is enrolled.
 		if s.Refusal = reason.CalloutFailed; err != nil { // The platform's outage must not count against the app for a day.
 			s.purgeAt = s.AskedAt.Add(pageLifetime)
 		}
-		_ = p.deny(ctx, s) // Otherwise the request expires.
+		_ = p.sessions.deny(ctx, s) // Otherwise the request expires.
 	}
 	return err
 }
 
-func (p *Provider) callSIM(ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key) (callout.SignAnswer, error) {
+func (p *prompter) callSIM(ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key) (callout.SignAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Deadline.Sub(p.cfg.Now()))
 	defer cancel()
 	slots := p.prompts.others
@@ -156,7 +174,7 @@ func (p *Provider) callSIM(ctx context.Context, s *session, r callout.SignReques
 }
 
 // tokenOwner returns the number of an operator token. Each token works once.
-func (p *Provider) tokenOwner(ctx context.Context, token, clientID, origin string) (string, error) {
+func (p *prompter) tokenOwner(ctx context.Context, token, clientID, origin string) (string, error) {
 	if p.cfg.Phones.Tokens == nil || strings.TrimSpace(token) == "" || len(token) > 8<<10 {
 		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an entitlement server")
 	}
@@ -174,4 +192,53 @@ func (p *Provider) tokenOwner(ctx context.Context, token, clientID, origin strin
 		err = reason.New(reason.BadOperatorToken, "")
 	}
 	return number, err
+}
+
+// stop cancels the requests that wait at the SIM platform, and returns when they have ended.
+func (p *prompter) stop() {
+	p.prompts.stop()
+	p.prompts.running.Wait()
+}
+
+// askPerson stores a session as waiting for the person's answer. The number is used only with methodPhone and
+// methodLink.
+func (p *prompter) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
+	now := p.cfg.Now()
+	s.Method, s.AskedAt, s.Offered, s.purgeAt = method, now, offered, now.Add(pageLifetime)
+	s.sender = cmp.Or(s.sender, appPrefix+s.Ask.ClientID)
+	if s.unsolicited() {
+		s.purgeAt = now.Add(missedLifetime)
+	}
+	s.advance(stateWaiting, now.Add(answerLifetime))
+	switch method {
+	case methodPhone:
+		s.target = p.hasher.target(number)
+	case methodLink:
+		s.target, s.Deadline = p.hasher.target("link "+number), s.purgeAt
+	}
+	if method == methodPhone && s.Flow != flowCIBA {
+		s.Code = newMatchingCode()
+	}
+	err := p.announce(ctx, s, number)
+	if err == nil {
+		err = p.sessions.save(ctx, s)
+	}
+	if err == nil && method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
+		p.promptSIM(*s, number)
+	}
+	return err
+}
+
+func (p *prompter) onboardingURL(s *session, number string) string {
+	address := p.cfg.Issuer + signInPath(s.id) + "/link"
+	if pass := p.hasher.passFor(s, number); pass != "" {
+		address += "?pass=" + pass
+	}
+	return address + "#" + p.hasher.onboardingToken(s, number)
+}
+
+func newMatchingCode() string {
+	var random [8]byte
+	rand.Read(random[:])
+	return fmt.Sprintf("%04d", binary.BigEndian.Uint64(random[:])%10_000)
 }

@@ -48,7 +48,7 @@ func TestSIMCallout(t *testing.T) {
 	b.stopAt = "/login/" // The SIM may answer before the browser loads the page with the code.
 	b.enter("138 0000 0001", "name")
 	b.stopAt = "shop.example/"
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	if r := <-asked; r.Phone != aliceNumber || r.AppOrigin != "https://shop.example" || len(r.Code) != 4 || len(r.Claims) != 1 {
 		t.Errorf("the platform got %+v", r)
 	}
@@ -56,7 +56,7 @@ func TestSIMCallout(t *testing.T) {
 
 	s.signsWith(alice.card)
 	started := shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid")
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	has(t, shop.claims(shop.poll(started)), "acr", ACRCard)
 }
 
@@ -81,11 +81,11 @@ func TestSIMPlatformMisbehaves(t *testing.T) {
 			o.skip(pageLifetime)
 			c.prepare()
 			started := shop.ask(aliceNumber, "openid")
-			o.prompts.running.Wait()
+			o.prompter.prompts.running.Wait()
 			describes(t, shop.poll(started), "access_denied", c.want)
 			if c.want == reason.CalloutFailed { // A browser must not learn that the number is enrolled.
 				b := newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
-				o.prompts.running.Wait()
+				o.prompter.prompts.running.Wait()
 				b.open(b.url).shows(t, http.StatusOK, `id="code"`)
 			}
 		})
@@ -110,7 +110,7 @@ func TestSlowSIMPlatform(t *testing.T) {
 	has(t, shop.poll(started), "error", "authorization_pending")
 	o.skip(answerLifetime)
 	release <- struct{}{}
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	has(t, shop.poll(started), "error", "expired_token")
 
 	// The service stops waiting when the request expires.
@@ -119,7 +119,7 @@ func TestSlowSIMPlatform(t *testing.T) {
 	question := callout.SignRequest{Phone: aliceNumber, Prompt: callout.Prompt{Kind: phone.SignIn}}
 	question.AppOrigin = "https://shop.example"
 	key := testkit.Must(o.cfg.Persons.Get(t.Context(), alice.did)).Keys[0].Key
-	expect(t, errOf(o.callSIM(t.Context(), late, question, nil, []login.Key{key})), reason.CalloutFailed)
+	expect(t, errOf(o.prompter.callSIM(t.Context(), late, question, nil, []login.Key{key})), reason.CalloutFailed)
 }
 
 func TestOperatorToken(t *testing.T) {
@@ -154,7 +154,7 @@ func TestOperatorToken(t *testing.T) {
 		alice.approve(phone.ProofClaim) // The ledger in memory has no proofs.
 		has(t, bank.claims(bank.poll(started)), "acr", ACRCard, "sub", bank.claims(tokens)["sub"])
 	}
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 
 	for _, c := range []struct {
 		answer any
@@ -173,7 +173,7 @@ func TestOperatorToken(t *testing.T) {
 	s.answers(func(_ http.ResponseWriter, r *http.Request, _ []byte) { <-r.Context().Done() })
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	expect(t, errOf(o.tokenOwner(ctx, "slow", bank.ID, "https://shop.example")), reason.CalloutFailed)
+	expect(t, errOf(o.prompter.tokenOwner(ctx, "slow", bank.ID, "https://shop.example")), reason.CalloutFailed)
 	s.answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: aliceNumber}))
 	has(t, ask("slow", "openid"), "error", nil)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/quorate-pki/quorate/identity/camara"
+	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -54,10 +55,18 @@ func twoLegged(scopes []string) bool {
 }
 
 // camaraBackend implements camara.Backend.
-type camaraBackend struct{ *Provider }
+type camaraBackend struct {
+	cfg      *Config
+	numbers  *numbers.Service
+	sessions *sessions
+	keys     *tokenKeys
+	clients  *clients
+	audit    *releaseLog
+	releaser *releaser
+}
 
 // Access implements camara.Backend. Like userinfo, it checks the app, the person, the key and the consent every time.
-func (b camaraBackend) Access(ctx context.Context, token string) (*camara.Access, error) {
+func (b *camaraBackend) Access(ctx context.Context, token string) (*camara.Access, error) {
 	access, err := b.access(ctx, token)
 	if is(err, reason.LoginNotPending, reason.UnknownApp, reason.UntrustedOperator) {
 		err = reason.New(reason.LoginEnded, "")
@@ -65,14 +74,14 @@ func (b camaraBackend) Access(ctx context.Context, token string) (*camara.Access
 	return access, err
 }
 
-func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access, error) {
+func (b *camaraBackend) access(ctx context.Context, token string) (*camara.Access, error) {
 	var claims struct {
 		jwt.Claims
 		Session string `json:"grant_id"` // only access tokens have it
 		Scope   string `json:"scope"`
 	}
 	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.ES256})
-	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: b.keys.Load().public}, &claims) != nil ||
+	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: b.keys.ring().public}, &claims) != nil ||
 		!b.cfg.Now().Before(claims.Expiry.Time()) {
 		return nil, reason.New(reason.LoginEnded, "")
 	}
@@ -80,7 +89,7 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if err != nil {
 		return nil, err
 	}
-	app, err := b.client(ctx, s.Ask.ClientID)
+	app, err := b.clients.get(ctx, s.Ask.ClientID)
 	if err == nil {
 		err = app.checkRights(s)
 	}
@@ -91,7 +100,7 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 	if s.Flow == flowClient {
 		return access, nil
 	}
-	released, err := b.release(ctx, s, false)
+	released, err := b.releaser.release(ctx, s, false)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +112,7 @@ func (b camaraBackend) access(ctx context.Context, token string) (*camara.Access
 }
 
 // Spend implements camara.Backend. The id is that of a session, which has only one access token.
-func (b camaraBackend) Spend(ctx context.Context, id string) error {
+func (b *camaraBackend) Spend(ctx context.Context, id string) error {
 	s, err := b.sessions.get(ctx, id)
 	if err == nil && !s.NumberChecked {
 		s.NumberChecked = true
@@ -118,7 +127,7 @@ func (b camaraBackend) Spend(ctx context.Context, id string) error {
 }
 
 // Line implements camara.Backend.
-func (b camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, error) {
+func (b *camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, error) {
 	who, err := b.cfg.Persons.ByPhone(ctx, phone)
 	if err == nil {
 		_, err = b.numbers.CheckOwn(ctx, who.DID, phone)
@@ -130,10 +139,10 @@ func (b camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, er
 }
 
 // Record implements camara.Backend.
-func (b camaraBackend) Record(ctx context.Context, a *camara.Access, did, operation string) error {
+func (b *camaraBackend) Record(ctx context.Context, a *camara.Access, did, operation string) error {
 	detail := "via=" + operation
 	if a.Line == nil {
 		detail += " consent=none"
 	}
-	return b.recordRelease(ctx, "app:"+a.App, did, detail)
+	return b.audit.recordRelease(ctx, "app:"+a.App, did, detail)
 }

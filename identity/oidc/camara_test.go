@@ -102,7 +102,7 @@ func TestCAMARAAcrossOperators(t *testing.T) {
 
 	tokens = signIn(claimSIMChange)
 	s := testkit.Must(one.sessions.named(t.Context(), tokens.text("refresh_token")))
-	if line := testkit.Must(one.releaseFromHome(t.Context(), s, false)).Line; line.Phone != "" {
+	if line := testkit.Must(one.releaser.releaseFromHome(t.Context(), s, false)).Line; line.Phone != "" {
 		t.Errorf("op-one learns a number that Bob did not release: %+v", line)
 	}
 	expect(t, two.cfg.Persons.Suspend(t.Context(), bob.did), reason.Accepted)

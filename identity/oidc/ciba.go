@@ -11,7 +11,6 @@ import (
 
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
-	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
@@ -32,27 +31,27 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		err = reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant")
 	}
 	if err != nil {
-		return pr.protocolError(err)
+		return pr.responder.protocolError(err)
 	}
 	number, byNumber := strings.CutPrefix(as.LoginHint, "tel:")
 	token, byToken := strings.CutPrefix(as.LoginHint, tokenHint)
 	if byToken {
-		if number, err = pr.tokenOwner(ctx, token, a.ClientID, x.app.Origin); err != nil {
-			return pr.protocolError(err)
+		if number, err = pr.prompter.tokenOwner(ctx, token, a.ClientID, x.app.Origin); err != nil {
+			return pr.responder.protocolError(err)
 		}
 	} else if !byNumber || !phonePattern.MatchString(number) {
 		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
 	}
 	who, err := pr.cfg.Persons.ByPhone(ctx, number)
 	if err == nil {
-		err = pr.admit(ctx, x.app, who.DID, nil)
+		err = pr.admission.admit(ctx, x.app, who.DID, nil)
 	}
 	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.NotAdmitted) ||
 		err == nil && who.Status != login.Active {
 		return errUnknownUser()
 	}
 	if err != nil {
-		return pr.protocolError(err)
+		return pr.responder.protocolError(err)
 	}
 	s := pr.sessions.draft(flowCIBA, a)
 	if x.form.Get("matching_code") == "true" {
@@ -66,14 +65,14 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
 	if byToken && a.tokenSuffices() && !pr.cfg.Persons.SIMCoolingOff(who) {
-		return pr.protocolError(pr.approveByToken(ctx, s, who))
+		return pr.responder.protocolError(pr.approvals.approveByToken(ctx, s, who))
 	}
-	s.ByPasskey = s.Code == "" && pr.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
+	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
 		slices.ContainsFunc(who.Keys, func(k person.Key) bool { return k.Kind == login.Passkey })
-	if !s.ByPasskey && !(who.HasCard() && pr.offers(methodPhone) && a.allows(methodPhone)) {
+	if !s.ByPasskey && !(who.HasCard() && pr.prompter.offers(methodPhone) && a.allows(methodPhone)) {
 		return errUnknownUser()
 	}
-	return pr.protocolError(pr.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
+	return pr.responder.protocolError(pr.prompter.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
 }
 
 func errUnknownUser() error {
@@ -87,29 +86,10 @@ func (a *ask) tokenSuffices() bool {
 		!a.Fresh && a.accepts(ACRNetwork) && (len(a.Preferred) == 0 || slices.Contains(a.Preferred, ACRNetwork))
 }
 
-// approveByToken approves a new session on the operator's word. The login has neither a key nor a consent.
-func (p *Provider) approveByToken(ctx context.Context, s *session, who *person.Person) (err error) {
-	if err := p.sessions.countApproval(who.DID + " " + s.Ask.ClientID); err != nil {
-		return err
-	}
-	if s.Subject, err = p.subject(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
-		return err
-	}
-	now := p.cfg.Now()
-	if err := s.Ask.check(s.Subject, ACRNetwork, now.Unix()); err != nil {
-		return err
-	}
-	s.DID, s.Scopes, s.Method, s.AskedAt = who.DID, s.Ask.Scopes, methodToken, now
-	s.Local = &approval{ACR: ACRNetwork, Time: now.Unix(), Claims: claimsOf(s.Scopes)}
-	s.advance(stateApproved, now.Add(answerLifetime))
-	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+ACRNetwork)
-	return p.sessions.save(ctx, s)
-}
-
 // showApproval shows a backchannel request in any browser that has its link. The link is no credential: only a passkey
 // of the person who was asked can approve.
-func (p *Provider) showApproval(w http.ResponseWriter, r *http.Request, s *session) error {
-	if _, err := p.request(s); err != nil {
+func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *session) error {
+	if _, err := p.approvals.request(s); err != nil {
 		return err
 	}
 	frame, err := p.frame(s)
@@ -121,7 +101,7 @@ func (p *Provider) showApproval(w http.ResponseWriter, r *http.Request, s *sessi
 	return nil
 }
 
-func (p *Provider) mountApproval(mux *http.ServeMux) {
+func (p *signInPages) mountApproval(mux *http.ServeMux) {
 	waiting := func(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 		return func(w http.ResponseWriter, r *http.Request) error {
 			s, err := p.sessions.get(r.Context(), r.PathValue("id"))
@@ -135,11 +115,11 @@ func (p *Provider) mountApproval(mux *http.ServeMux) {
 			return h(w, r, s)
 		}
 	}
-	mux.Handle("GET "+approvalPath+"{id}", p.page(waiting(p.showApproval)))
-	mux.Handle("POST "+approvalPath+"{id}/passkey/options", p.script(waiting(p.beginAssertion)))
-	mux.Handle("POST "+approvalPath+"{id}/passkey", p.script(waiting(p.finishAssertion)))
-	mux.Handle("POST "+approvalPath+"{id}/cancel", p.page(waiting(func(w http.ResponseWriter, r *http.Request, s *session) error {
-		if err := p.deny(r.Context(), s); err != nil {
+	mux.Handle("GET "+approvalPath+"{id}", p.responder.page(waiting(p.showApproval)))
+	mux.Handle("POST "+approvalPath+"{id}/passkey/options", p.responder.script(waiting(p.beginAssertion)))
+	mux.Handle("POST "+approvalPath+"{id}/passkey", p.responder.script(waiting(p.finishAssertion)))
+	mux.Handle("POST "+approvalPath+"{id}/cancel", p.responder.page(waiting(func(w http.ResponseWriter, r *http.Request, s *session) error {
+		if err := p.sessions.deny(r.Context(), s); err != nil {
 			return err
 		}
 		http.Redirect(w, r, answeredPath, http.StatusSeeOther)

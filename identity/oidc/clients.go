@@ -81,9 +81,16 @@ type clientRecord struct {
 // public reports whether the app is a public client, which has neither a secret nor keys.
 func (r *Registration) public() bool { return r.Kind != apps.Server }
 
+// clients looks apps up in the database and on the ledger, and requires that their sites prove them.
+type clients struct {
+	cfg    *Config
+	reader *store.Statements
+	sites  *site.Checker
+}
+
 // listing returns the part of a registration that is on the ledger.
-func (p *Provider) listing(id string, r *clientRecord) *apps.App {
-	return &apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: p.cfg.Ledger.Operator()}
+func (c *clients) listing(id string, r *clientRecord) *apps.App {
+	return &apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: c.cfg.Ledger.Operator()}
 }
 
 // onDevice reports whether a URI leads to a program on the person's device: it has a private-use scheme (RFC 8252,
@@ -175,39 +182,39 @@ func (r *Registration) normalise() error {
 	return r.checkLogoutURI()
 }
 
-// client returns one of the operator's apps for a login or a token. It fails with reason.UnknownApp or reason.AppUnproved.
-func (p *Provider) client(ctx context.Context, id string) (*clientRecord, error) {
-	record, err := p.registered(ctx, id)
+// get returns one of the operator's apps for a login or a token. It fails with reason.UnknownApp or reason.AppUnproved.
+func (c *clients) get(ctx context.Context, id string) (*clientRecord, error) {
+	record, err := c.registered(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return record, p.sites.Require(p.listing(id, record))
+	return record, c.sites.Require(c.listing(id, record))
 }
 
 // provedApp returns any operator's app if this operator may show it to its subscribers and release their data to it.
-func (p *Provider) provedApp(id string) (*apps.App, error) {
-	app, err := apps.Lookup(p.cfg.Ledger, id)
+func (c *clients) provedApp(id string) (*apps.App, error) {
+	app, err := apps.Lookup(c.cfg.Ledger, id)
 	if err != nil {
 		return nil, err
 	}
 	if !displayPattern.MatchString(app.Name) { // The contract does not know the classes of Unicode.
 		return nil, reason.New(reason.AppUnproved, "the app's name has invisible characters")
 	}
-	return app, p.sites.Require(app)
+	return app, c.sites.Require(app)
 }
 
 // registered returns one of the operator's apps, or reason.UnknownApp unless both the database and the ledger have it.
 // It reads the row every time, so that a leaked secret stops working on all instances at once.
-func (p *Provider) registered(ctx context.Context, id string) (*clientRecord, error) {
-	app, err := apps.Lookup(p.cfg.Ledger, id)
+func (c *clients) registered(ctx context.Context, id string) (*clientRecord, error) {
+	app, err := apps.Lookup(c.cfg.Ledger, id)
 	if err != nil {
 		return nil, err
 	}
-	if app.Operator != p.cfg.Ledger.Operator() {
+	if app.Operator != c.cfg.Ledger.Operator() {
 		return nil, reason.New(reason.UnknownApp, "it is registered with %s", app.Operator)
 	}
 	record := new(clientRecord)
-	found, err := store.Found(p.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id), &record.stored)
+	found, err := store.Found(c.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id), &record.stored)
 	if err != nil || !found {
 		return nil, cmp.Or[error](err, reason.New(reason.UnknownApp, ""))
 	}
@@ -221,10 +228,37 @@ func (p *Provider) registered(ctx context.Context, id string) (*clientRecord, er
 }
 
 // isExempt implements site.Config.Exempt.
-func (p *Provider) isExempt(ctx context.Context, id string) (bool, error) {
-	record, err := p.registered(ctx, id)
+func (c *clients) isExempt(ctx context.Context, id string) (bool, error) {
+	record, err := c.registered(ctx, id)
 	if is(err, reason.UnknownApp) { // A restored database can lack an app that the ledger has.
 		return false, nil
 	}
 	return err == nil && record.Exempt, err
+}
+
+// app returns the app of a session. Every page and every request to a phone takes its app from here.
+func (c *clients) app(s *session) (*apps.App, error) {
+	if s.Ask.ClientID == accountClient {
+		self := c.cfg.Ledger.Operator()
+		return &apps.App{ID: accountClient, Name: c.cfg.name(), Origin: c.cfg.Issuer, Operator: self}, nil
+	}
+	return c.provedApp(s.Ask.ClientID)
+}
+
+// appOf returns the record of a session's app, which must be the operator's own. It reads the database only if this
+// request has not done so already.
+func (c *clients) appOf(ctx context.Context, s *session) (*clientRecord, error) {
+	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok && x.appID == s.Ask.ClientID {
+		return x.app, nil
+	}
+	return c.registered(ctx, s.Ask.ClientID)
+}
+
+// checkRedirect returns the app of a request, unless it has given up the redirect URI since the login began.
+func (c *clients) checkRedirect(ctx context.Context, a ask) (*clientRecord, error) {
+	app, err := c.get(ctx, a.ClientID)
+	if err == nil && !redirectsTo(app.Kind, app.RedirectURIs, a.RedirectURI) {
+		return nil, reason.New(reason.BadOAuthRequest, "the redirect URI is no longer registered")
+	}
+	return app, err
 }

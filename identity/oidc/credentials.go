@@ -62,11 +62,11 @@ type Rotation struct {
 	Overlap uint32 `json:"overlap_seconds"`
 }
 
-// RotateApp replaces an app's secret or keys. Its client id, its tokens and its users' sub stay the same.
-func (p *Provider) RotateApp(ctx context.Context, rotation Rotation) (*Client, error) {
+// rotate implements Provider.RotateApp.
+func (rg *registrar) rotate(ctx context.Context, rotation Rotation) (*Client, error) {
 	var secret string
-	record, err := p.changeClient(ctx, rotation.ID, func(r *clientRecord) (err error) {
-		secret, err = r.rotate(rotation, p.cfg.Now())
+	record, err := rg.changeClient(ctx, rotation.ID, func(r *clientRecord) (err error) {
+		secret, err = r.rotate(rotation, rg.cfg.Now())
 		return err
 	})
 	if err != nil {
@@ -75,21 +75,21 @@ func (p *Provider) RotateApp(ctx context.Context, rotation Rotation) (*Client, e
 	// The ledger comes second and may fail, because a leaked secret must end even while the nodes are down.
 	brief, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if err := apps.Rotate(brief, p.cfg.Ledger, rotation.ID, record.Rotations); err != nil {
-		p.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it until a retry succeeds", "app", rotation.ID, "error", err)
+	if err := apps.Rotate(brief, rg.cfg.Ledger, rotation.ID, record.Rotations); err != nil {
+		rg.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it until a retry succeeds", "app", rotation.ID, "error", err)
 	}
-	return p.describeClient(ctx, rotation.ID, record, secret)
+	return rg.describeClient(ctx, rotation.ID, record, secret)
 }
 
 // recordRotations writes to the ledger the rotations that it lacks, because the nodes were down when they happened.
-func (p *Provider) recordRotations(ctx context.Context) error {
-	ids, failed := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
+func (rg *registrar) recordRotations(ctx context.Context) error {
+	ids, failed := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
 	for _, id := range ids {
-		record, err := p.registered(ctx, id)
+		record, err := rg.clients.registered(ctx, id)
 		if err == nil {
 			var app *apps.App
-			if app, err = apps.Lookup(p.cfg.Ledger, id); err == nil && app.Rotations < record.Rotations {
-				err = apps.Rotate(ctx, p.cfg.Ledger, id, record.Rotations)
+			if app, err = apps.Lookup(rg.cfg.Ledger, id); err == nil && app.Rotations < record.Rotations {
+				err = apps.Rotate(ctx, rg.cfg.Ledger, id, record.Rotations)
 			}
 		}
 		if !is(err, reason.UnknownApp) {

@@ -23,45 +23,53 @@ const (
 	typeDisclosed  = "quorate-disclosed+jwt"
 )
 
+// disclosures answers the requests of regulators.
+type disclosures struct {
+	cfg    *Config
+	writer *store.Writer
+	peers  *peers
+	audit  *releaseLog
+}
+
 // discloseSubject answers a regulator, as the app's operator.
-func (p *Provider) discloseSubject(ctx context.Context, o disclosure.Opening) (answer disclosure.Answer, err error) {
-	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, o.ID)
+func (d *disclosures) discloseSubject(ctx context.Context, o disclosure.Opening) (answer disclosure.Answer, err error) {
+	r, err := disclosure.Lookup(ctx, d.cfg.Ledger, o.ID)
 	if err != nil {
 		return answer, err
 	}
-	if !r.Opens(o) || r.Operator != p.cfg.Ledger.Operator() {
+	if !r.Opens(o) || r.Operator != d.cfg.Ledger.Operator() {
 		return answer, reason.New(reason.DisclosureMismatch, "")
 	}
 	// Before the approval, not even the existence of the sub may be revealed.
-	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
+	if err := disclosure.Confirm(ctx, d.cfg.Ledger, r, d.cfg.Now()); err != nil {
 		return answer, err
 	}
-	referral, home, err := p.referralOf(ctx, r, o.Subject)
+	referral, home, err := d.referralOf(ctx, r, o.Subject)
 	if err != nil {
 		return answer, err
 	}
-	if err := disclosure.Refer(ctx, p.cfg.Ledger, r, home, referral); err != nil {
+	if err := disclosure.Refer(ctx, d.cfg.Ledger, r, home, referral); err != nil {
 		return answer, err
 	}
-	if home == p.cfg.Ledger.Operator() {
-		return p.disclosePerson(ctx, referral)
+	if home == d.cfg.Ledger.Operator() {
+		return d.disclosePerson(ctx, referral)
 	}
-	err = p.askHome(ctx, home, question{referredDisclosurePath, typeDisclosure, typeDisclosed}, referral, &answer,
+	err = d.peers.askHome(ctx, home, question{referredDisclosurePath, typeDisclosure, typeDisclosed}, referral, &answer,
 		reason.DisclosureNotApproved, reason.DisclosureExpired, reason.DisclosureMismatch, reason.UnknownSubject)
 	return answer, err
 }
 
 // referralOf finds the person who has a sub at a request's app, and their home operator.
-func (p *Provider) referralOf(ctx context.Context, r *disclosure.Request, sub string) (f disclosure.Referral, home string, err error) {
-	app, _, err := apps.Find(p.cfg.Ledger, r.App) // Removing an app does not hide its users.
+func (d *disclosures) referralOf(ctx context.Context, r *disclosure.Request, sub string) (f disclosure.Referral, home string, err error) {
+	app, _, err := apps.Find(d.cfg.Ledger, r.App) // Removing an app does not hide its users.
 	if err != nil {
 		return f, "", err
 	}
-	did, secret, err := p.findSubject(ctx, app.Sector, sub)
+	did, secret, err := d.findSubject(ctx, app.Sector, sub)
 	if err != nil {
 		return f, "", err
 	}
-	entry, err := p.cfg.Persons.Entry(did)
+	entry, err := d.cfg.Persons.Entry(did)
 	if err != nil || entry.Status == login.Erased {
 		return f, "", cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
 	}
@@ -69,47 +77,46 @@ func (p *Provider) referralOf(ctx context.Context, r *disclosure.Request, sub st
 	return disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}, entry.Operator, nil
 }
 
-// PreviewDisclosure returns what the regulator would learn, for the admins who must approve a request. The app's operator
-// passes the whole opening, and learns only the home operator of a visitor. The home operator passes only the id.
-func (p *Provider) PreviewDisclosure(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
-	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, o.ID)
+// preview implements Provider.PreviewDisclosure.
+func (d *disclosures) preview(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
+	r, err := disclosure.Lookup(ctx, d.cfg.Ledger, o.ID)
 	if err != nil {
 		return nil, err
 	}
-	f, self := disclosure.Referral{ID: r.ID}, p.cfg.Ledger.Operator()
-	_, err = store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`, r.ID), &f.DID, &f.Salt)
+	f, self := disclosure.Referral{ID: r.ID}, d.cfg.Ledger.Operator()
+	_, err = store.Found(d.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`, r.ID), &f.DID, &f.Salt)
 	switch {
 	case err != nil:
 		return nil, store.Wrap("looking up the subject", err)
-	case p.cfg.Now().Unix() >= r.Expires:
+	case d.cfg.Now().Unix() >= r.Expires:
 		return nil, reason.New(reason.DisclosureExpired, "")
 	case r.Names(f):
-		return p.resultOf(ctx, r, f.DID)
+		return d.resultOf(ctx, r, f.DID)
 	case r.Operator != self || !r.Opens(o):
 		return nil, reason.New(reason.DisclosureMismatch, "%s has been told neither the sub nor the person; the app's operator needs the request file", self)
 	}
-	f, home, err := p.referralOf(ctx, r, o.Subject)
+	f, home, err := d.referralOf(ctx, r, o.Subject)
 	if err != nil || home != self {
 		return &disclosure.Result{Operator: home}, err
 	}
-	return p.resultOf(ctx, r, f.DID)
+	return d.resultOf(ctx, r, f.DID)
 }
 
 // findSubject returns the person who has a sub in a sector, and their pairwise secret. The database has no index for
 // this on purpose, so it tries the secret of every person who has signed in here.
-func (p *Provider) findSubject(ctx context.Context, sector, sub string) (did string, secret []byte, err error) {
+func (d *disclosures) findSubject(ctx context.Context, sector, sub string) (did string, secret []byte, err error) {
 	type row struct {
 		did    string
 		secret []byte
 	}
 	for after := ""; ; {
-		rows, err := store.Collect(ctx, p.cfg.DB, func(r *row) []any { return []any{&r.did, &r.secret} },
+		rows, err := store.Collect(ctx, d.cfg.DB, func(r *row) []any { return []any{&r.did, &r.secret} },
 			`SELECT did, secret FROM oidc_subjects WHERE did > $1 ORDER BY did LIMIT 1000`, after)
 		if err != nil || len(rows) == 0 {
 			return "", nil, cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
 		}
 		for _, r := range rows {
-			if r.secret, err = p.cfg.Secrets.Decrypt("oidc_subjects.secret", r.did, r.secret); err != nil {
+			if r.secret, err = d.cfg.Secrets.Decrypt("oidc_subjects.secret", r.did, r.secret); err != nil {
 				return "", nil, err
 			}
 			if subtle.ConstantTimeCompare([]byte(keyedHash(r.secret, sector)), []byte(sub)) == 1 {
@@ -121,59 +128,59 @@ func (p *Provider) findSubject(ctx context.Context, sector, sub string) (did str
 }
 
 // discloseToOperator answers the app's operator, as the home operator.
-func (p *Provider) discloseToOperator(ctx context.Context, in envelope) (out envelope, err error) {
+func (d *disclosures) discloseToOperator(ctx context.Context, in envelope) (out envelope, err error) {
 	var referral disclosure.Referral
-	from, err := p.open(typeDisclosure, in.JWT, &referral)
+	from, err := d.peers.open(typeDisclosure, in.JWT, &referral)
 	if err != nil {
 		return out, err
 	}
-	if err := p.cfg.Ledger.Refresh(ctx); err != nil { // The other operator has just referred the request.
+	if err := d.cfg.Ledger.Refresh(ctx); err != nil { // The other operator has just referred the request.
 		return out, err
 	}
-	answer, err := p.disclosePerson(ctx, referral)
+	answer, err := d.disclosePerson(ctx, referral)
 	if err != nil {
 		return out, err
 	}
-	out.JWT, err = p.seal(typeDisclosed, from.Name, answer)
+	out.JWT, err = d.peers.seal(typeDisclosed, from.Name, answer)
 	return out, err
 }
 
 // disclosePerson encrypts one of the operator's subscribers to the regulator, if the ledger allows it.
-func (p *Provider) disclosePerson(ctx context.Context, referral disclosure.Referral) (answer disclosure.Answer, err error) {
-	r, err := disclosure.Lookup(ctx, p.cfg.Ledger, referral.ID)
+func (d *disclosures) disclosePerson(ctx context.Context, referral disclosure.Referral) (answer disclosure.Answer, err error) {
+	r, err := disclosure.Lookup(ctx, d.cfg.Ledger, referral.ID)
 	if err != nil {
 		return answer, err
 	}
-	if !r.Names(referral) || r.Home != p.cfg.Ledger.Operator() {
+	if !r.Names(referral) || r.Home != d.cfg.Ledger.Operator() {
 		return answer, reason.New(reason.DisclosureMismatch, "")
 	}
-	_, err = p.writer.Exec(ctx, `INSERT INTO disclosure_referrals (id, did, salt, purge_at)
+	_, err = d.writer.Exec(ctx, `INSERT INTO disclosure_referrals (id, did, salt, purge_at)
 		SELECT $1, did, $3, CAST($4 AS BIGINT) FROM persons WHERE did = $2 ON CONFLICT DO NOTHING`, r.ID, referral.DID, referral.Salt, r.Expires*1000)
 	if err != nil {
 		return answer, err
 	}
-	if err := disclosure.Confirm(ctx, p.cfg.Ledger, r, p.cfg.Now()); err != nil {
+	if err := disclosure.Confirm(ctx, d.cfg.Ledger, r, d.cfg.Now()); err != nil {
 		return answer, err
 	}
-	result, err := p.resultOf(ctx, r, referral.DID)
+	result, err := d.resultOf(ctx, r, referral.DID)
 	if err == nil {
-		err = p.recordRelease(ctx, "regulator:"+r.Regulator, referral.DID, "via=disclosure request="+r.ID)
+		err = d.audit.recordRelease(ctx, "regulator:"+r.Regulator, referral.DID, "via=disclosure request="+r.ID)
 	}
 	if err != nil {
 		return answer, err
 	}
-	return disclosure.Disclose(ctx, p.cfg.Ledger, r, *result)
+	return disclosure.Disclose(ctx, d.cfg.Ledger, r, *result)
 }
 
-func (p *Provider) resultOf(ctx context.Context, r *disclosure.Request, did string) (*disclosure.Result, error) {
-	who, err := p.cfg.Persons.Get(ctx, did)
+func (d *disclosures) resultOf(ctx context.Context, r *disclosure.Request, did string) (*disclosure.Result, error) {
+	who, err := d.cfg.Persons.Get(ctx, did)
 	if is(err, reason.UnknownPerson) {
 		err = reason.New(reason.UnknownSubject, "")
 	}
 	if err != nil {
 		return nil, err
 	}
-	consented, err := p.cfg.Persons.EverConsented(ctx, who.DID, r.App)
-	return &disclosure.Result{DID: who.DID, Operator: p.cfg.Ledger.Operator(), Status: who.Status, Phone: who.Phone, Claims: who.Claims,
+	consented, err := d.cfg.Persons.EverConsented(ctx, who.DID, r.App)
+	return &disclosure.Result{DID: who.DID, Operator: d.cfg.Ledger.Operator(), Status: who.Status, Phone: who.Phone, Claims: who.Claims,
 		Consented: consented}, err
 }

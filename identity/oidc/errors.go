@@ -26,11 +26,11 @@ func invalidRequest(description string) error {
 }
 
 // protocolError maps an error of the provider to the library's errors. The result keeps the reason code.
-func (pr *protocol) protocolError(err error) error {
+func (re *responder) protocolError(err error) error {
 	if _, mapped := errors.AsType[goidc.Error](err); mapped || err == nil {
 		return err
 	}
-	switch refused := pr.refusal(err); refused.Code {
+	switch refused := re.refusal(err); refused.Code {
 	case reason.LoginNotPending, reason.LoginEnded, reason.UnknownApp, reason.UntrustedOperator, reason.RefreshTokenReused:
 		return goidc.WrapError(goidc.ErrorCodeInvalidGrant, "", errors.Join(refused, goidc.ErrNotFound))
 	case reason.LoginFlood:
@@ -104,8 +104,8 @@ func (pr *protocol) report(x *exchange) {
 			if kind := x.form.Get("response_type"); kind != "" && kind != string(goidc.ResponseTypeCode) {
 				parameters.Set("error", "unsupported_response_type")
 			}
-			pr.respond(x.w, x.r, ask{RedirectURI: x.form.Get("redirect_uri"), ResponseMode: x.form.Get("response_mode"),
-				State: x.form.Get("state")}, parameters)
+			pr.responder.respond(x.w, x.r, ask{RedirectURI: x.form.Get("redirect_uri"),
+				ResponseMode: x.form.Get("response_mode"), State: x.form.Get("state")}, parameters)
 			return
 		}
 		status, page := http.StatusBadRequest, pages.Message{Topic: "bad-request", Detail: string(e.Code) + ": " + e.Description}

@@ -43,7 +43,8 @@ func TestAcrossOperators(t *testing.T) {
 	has(t, shop.ask(bobNumber, "openid"), "error", "unknown_user_id")
 
 	s := testkit.Must(one.sessions.named(t.Context(), tokens.text("refresh_token")))
-	if sent := testkit.Must(one.releaseFromHome(t.Context(), s, true)); len(sent.Attributes) != 2 || sent.Proof != nil {
+	sent := testkit.Must(one.releaser.releaseFromHome(t.Context(), s, true))
+	if len(sent.Attributes) != 2 || sent.Proof != nil {
 		t.Errorf("op-one learns more than the name: %+v", sent)
 	}
 
@@ -62,7 +63,7 @@ func TestAcrossOperators(t *testing.T) {
 	has(t, shop.refresh(tokens), "error", "temporarily_unavailable")
 
 	expect(t, two.cfg.Persons.Erase(t.Context(), bob.did), reason.Accepted)
-	expect(t, one.forgetErasedVisitors(t.Context()), reason.Accepted)
+	expect(t, one.subjects.forgetErasedVisitors(t.Context()), reason.Accepted)
 	if left := testkit.Must(store.Collect(t.Context(), one.cfg.DB, store.Single[string], `SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`)); left != nil {
 		t.Errorf("op-one still knows %v", left)
 	}
@@ -93,21 +94,22 @@ func TestRefusedReferrals(t *testing.T) {
 	three := one.operator("op-three")
 	ref := referral{RequestID: login.NewID(), ClientID: shop.ID, Scopes: []string{"openid"}}
 	refer := func(sealed string) *tab { return newTab().open(two.cfg.Issuer + referralPath + "?request=" + sealed) }
-	good := testkit.Must(one.seal(typeReferral, "op-two", ref))
+	good := testkit.Must(one.peers.seal(typeReferral, "op-two", ref))
 	refer(good).shows(t, http.StatusOK, "Demo shop")
 
 	t.Log("the pages would show only one of the purposes that the person signs")
 	hidden := ref
 	hidden.Scopes = []string{"openid", "dpv:FraudPreventionAndDetection", "dpv:Marketing"}
-	refer(testkit.Must(one.seal(typeReferral, "op-two", hidden))).shows(t, http.StatusBadRequest, "untrusted-operator")
+	refer(testkit.Must(one.peers.seal(typeReferral, "op-two", hidden))).
+		shows(t, http.StatusBadRequest, "untrusted-operator")
 
-	foreign := testkit.Must(three.seal(typeReferral, "op-two", ref))
+	foreign := testkit.Must(three.peers.seal(typeReferral, "op-two", ref))
 	three.cfg.Ledger = one.cfg.Ledger
 	for name, sealed := range map[string]string{
 		"another operator's app": foreign,
-		"another operator's key": testkit.Must(three.seal(typeReferral, "op-two", ref)),
-		"another audience":       testkit.Must(one.seal(typeReferral, "op-three", ref)),
-		"another type":           testkit.Must(one.seal(typeInquiry, "op-two", ref)),
+		"another operator's key": testkit.Must(three.peers.seal(typeReferral, "op-two", ref)),
+		"another audience":       testkit.Must(one.peers.seal(typeReferral, "op-three", ref)),
+		"another type":           testkit.Must(one.peers.seal(typeInquiry, "op-two", ref)),
 	} {
 		t.Log(name)
 		refer(sealed).shows(t, http.StatusBadRequest, "untrusted-operator")
@@ -130,8 +132,9 @@ func TestTickets(t *testing.T) {
 	own := thief.url
 	thief.open(back).shows(t, http.StatusForbidden, "another browser")
 	thief.open(own+"/return?"+testkit.Must(url.Parse(back)).RawQuery).shows(t, http.StatusBadRequest, "untrusted-operator")
-	inquire := envelope{testkit.Must(one.operator("op-three").seal(typeInquiry, "op-two", inquiry{Ticket: ticket}))}
-	expect(t, errOf(two.releaseToOperator(t.Context(), inquire)), reason.LoginEnded)
+	stranger := one.operator("op-three")
+	inquire := envelope{testkit.Must(stranger.peers.seal(typeInquiry, "op-two", inquiry{Ticket: ticket}))}
+	expect(t, errOf(two.releaser.releaseToOperator(t.Context(), inquire)), reason.LoginEnded)
 
 	b.stopAt = "shop.example/"
 	shop.claims(shop.redeem(b.open(back).next.Query().Get("code")))
@@ -141,11 +144,11 @@ func TestOnlyTheHomeOperatorSpeaksForAPerson(t *testing.T) {
 	one, two, _, shop := setupTwo(t)
 	alice := one.enrol(aliceNumber, "Alice")
 	b := newTab().open(shop.authorizeURL("openid"))
-	two.current.Store(&Provider{keyChecks: two.keyChecks, handler: serveJSON(two.Provider, func(_ context.Context, in envelope) (envelope, error) {
+	two.current.Store(&Provider{keys: two.keys, handler: serveJSON(two.responder, func(_ context.Context, in envelope) (envelope, error) {
 		var q inquiry
-		testkit.Must(two.open(typeInquiry, in.JWT, &q))
+		testkit.Must(two.peers.open(typeInquiry, in.JWT, &q))
 		lie := &release{DID: alice.did, RequestID: path.Base(b.url), Consent: login.Consent{ClientID: shop.ID}}
-		return envelope{testkit.Must(two.seal(typeRelease, "op-one", releaseResponse{q.Challenge, lie}))}, nil
+		return envelope{testkit.Must(two.peers.seal(typeRelease, "op-one", releaseResponse{q.Challenge, lie}))}, nil
 	})})
 	b.show(b.Get(b.url+"/return?operator=op-two&ticket=x")).shows(t, http.StatusBadRequest, "untrusted-operator")
 }

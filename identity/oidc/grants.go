@@ -23,9 +23,9 @@ import (
 
 // Client implements goidc.DCRManager.
 func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error) {
-	record, err := pr.client(ctx, id)
+	record, err := pr.clients.get(ctx, id)
 	if err != nil {
-		return nil, pr.protocolError(err)
+		return nil, pr.responder.protocolError(err)
 	}
 	x := exchangeOf(ctx)
 	if x.app, x.appID = record, id; record.public() && x.r.URL.Path == introspectionPath { // RFC 7662, section 2.1
@@ -143,7 +143,7 @@ func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, e
 func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof bool) (err error) {
 	x := exchangeOf(ctx)
 	if err := x.app.checkRights(s); err != nil {
-		return pr.protocolError(err)
+		return pr.responder.protocolError(err)
 	}
 	if x.audience, err = resourcesOf(x.form, x.app.Origin, pr.cfg.Issuer); err != nil || s.Flow == flowClient {
 		return err
@@ -154,10 +154,10 @@ func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof boo
 	if len(x.audience) == 0 {
 		x.audience = []string{x.app.Origin}
 	}
-	if x.release, err = pr.release(ctx, s, withProof); err == nil && s.State == stateRedeemed {
-		err = pr.recordClaims(ctx, "app:"+x.appID, "refresh", x.release)
+	if x.release, err = pr.releaser.release(ctx, s, withProof); err == nil && s.State == stateRedeemed {
+		err = pr.audit.recordClaims(ctx, "app:"+x.appID, "refresh", x.release)
 	}
-	return pr.protocolError(err)
+	return pr.responder.protocolError(err)
 }
 
 // familyOf returns the start of a refresh token, which all refresh tokens of one login share. It lets the provider
@@ -173,7 +173,7 @@ func (pr *protocol) nextRefreshToken(ctx context.Context) string {
 	if !x.app.public() {
 		return token
 	}
-	return familyOf(token) + hex.EncodeToString(digest(keyedHash(pr.keys.Load().cookie, "refresh "+token))[:secretLength/2])
+	return familyOf(token) + hex.EncodeToString(digest(keyedHash(pr.keys.ring().cookie, "refresh "+token))[:secretLength/2])
 }
 
 // repeatsRefresh reports whether the request has the token that the session's latest refresh replaced a moment ago.
@@ -185,14 +185,15 @@ func (pr *protocol) repeatsRefresh(ctx context.Context, s *session) bool {
 func (pr *protocol) refuseReuse(ctx context.Context, s *session) error {
 	s.outcome = &audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
 		Result: reason.RefreshTokenReused.String()}
-	return pr.protocolError(cmp.Or[error](pr.sessions.delete(ctx, s), reason.New(reason.RefreshTokenReused, "")))
+	err := pr.sessions.delete(ctx, s)
+	return pr.responder.protocolError(cmp.Or[error](err, reason.New(reason.RefreshTokenReused, "")))
 }
 
 // GrantByAuthCode implements goidc.AuthManager.
 func (pr *protocol) GrantByAuthCode(ctx context.Context, code string) (*goidc.Grant, error) {
 	s, err := pr.sessions.bySecret(ctx, flowCode, code)
 	if err != nil {
-		return nil, pr.protocolError(err)
+		return nil, pr.responder.protocolError(err)
 	}
 	return pr.redeemable(ctx, s)
 }
@@ -201,7 +202,7 @@ func (pr *protocol) GrantByAuthCode(ctx context.Context, code string) (*goidc.Gr
 func (pr *protocol) GrantByAuthReqID(ctx context.Context, id string) (*goidc.Grant, error) {
 	s, err := pr.sessions.bySecret(ctx, flowCIBA, id)
 	if err != nil {
-		return nil, pr.protocolError(err)
+		return nil, pr.responder.protocolError(err)
 	}
 	if s.State == stateWaiting || s.State == stateDenied {
 		exchangeOf(ctx).session = s
@@ -214,7 +215,7 @@ func (pr *protocol) GrantByAuthReqID(ctx context.Context, id string) (*goidc.Gra
 func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goidc.Grant, error) {
 	s, err := pr.sessions.named(ctx, token)
 	if err != nil {
-		return nil, pr.protocolError(err)
+		return nil, pr.responder.protocolError(err)
 	}
 	switch x := exchangeOf(ctx); {
 	case !matches(s.Family, familyOf(token)) || s.Ask.ClientID != x.appID:
@@ -227,7 +228,7 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 		}
 		err = pr.inspect(ctx, s)
 	}
-	return pr.grant(ctx, s), pr.protocolError(err)
+	return pr.grant(ctx, s), pr.responder.protocolError(err)
 }
 
 // handleGrant prepares the tokens of a refresh, and drafts the session of a client credentials grant.
@@ -247,7 +248,7 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 // own tokens, and the server of a site also sees those of the site's browser and native apps.
 func (pr *protocol) inspect(ctx context.Context, s *session) error {
 	x := exchangeOf(ctx)
-	owner, err := pr.client(ctx, s.Ask.ClientID)
+	owner, err := pr.clients.get(ctx, s.Ask.ClientID)
 	if err == nil {
 		err = owner.checkRights(s)
 	}
@@ -259,7 +260,7 @@ func (pr *protocol) inspect(ctx context.Context, s *session) error {
 			(!owner.public() || owner.Origin != x.app.Origin || owner.Sector != x.app.Sector):
 		return reason.New(reason.LoginEnded, "")
 	case s.Flow != flowClient:
-		x.release, err = pr.release(ctx, s, false)
+		x.release, err = pr.releaser.release(ctx, s, false)
 	}
 	return err
 }
@@ -269,7 +270,7 @@ func (pr *protocol) idToken(ctx context.Context, _ *goidc.Grant) map[string]any 
 	x := exchangeOf(ctx)
 	claims := x.release.idToken()
 	if x.session.Browser != "" {
-		claims["sid"] = pr.sessionID(x.session.Browser, x.appID)
+		claims["sid"] = pr.hasher.sessionID(x.session.Browser, x.appID)
 	}
 	return claims
 }
@@ -284,7 +285,7 @@ func (pr *protocol) prepareUserinfo(ctx context.Context, s *session) error {
 		_ = token.UnsafeClaimsWithoutVerification(&claims) // The library has verified the token.
 	}
 	x.release.Claims = intersect(x.release.Claims, claimsOf(strings.Fields(claims.Scope)))
-	return pr.recordClaims(ctx, "app:"+s.Ask.ClientID, "userinfo", x.release)
+	return pr.audit.recordClaims(ctx, "app:"+s.Ask.ClientID, "userinfo", x.release)
 }
 
 func (*protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
@@ -303,7 +304,7 @@ func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) 
 		}
 	}
 	if err != nil {
-		return nil, pr.protocolError(err)
+		return nil, pr.responder.protocolError(err)
 	}
 	return pr.grant(ctx, s), nil
 }
@@ -313,7 +314,7 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 	s, now := exchangeOf(ctx).session, pr.cfg.Now()
 	switch {
 	case g.RevokedAt != 0:
-		return pr.protocolError(pr.sessions.delete(ctx, s))
+		return pr.responder.protocolError(pr.sessions.delete(ctx, s))
 	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // The refresh is repeated, or does not rotate.
 		return nil
 	case s.State == stateRedeemed:
@@ -326,7 +327,7 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 				err = reason.New(reason.LoginEnded, "")
 			}
 		}
-		return pr.protocolError(err)
+		return pr.responder.protocolError(err)
 	case s.Flow == flowClient:
 		s.advance(stateRedeemed, now.Add(tokenLifetime))
 	default:
@@ -338,5 +339,5 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		}
 		s.advance(stateRedeemed, now.Add(grantLifetime(s.Scopes)))
 	}
-	return pr.protocolError(pr.sessions.save(ctx, s))
+	return pr.responder.protocolError(pr.sessions.save(ctx, s))
 }

@@ -12,10 +12,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
-	"github.com/quorate-pki/quorate/daemon"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/quorate-pki/quorate/daemon/store"
 )
 
 // KeyIDPrefix starts the id of every token key. The rest is the key's thumbprint (RFC 7638).
@@ -66,20 +69,28 @@ func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest 
 	return ring, oldest
 }
 
-// Expiries returns the time by which the token keys should have been replaced, and when the proofs of apps lapse.
-func (p *Provider) Expiries(ctx context.Context) []daemon.Expiry {
-	return append(p.sites.Expiries(ctx), daemon.Expiry{Kind: "token_keys", At: p.keys.Load().until, Automatic: true})
-}
-
 // signer returns the active key of an algorithm.
 func (r *keyRing) signer(alg jose.SignatureAlgorithm) jose.JSONWebKey {
 	return r.private[slices.IndexFunc(r.private, func(k jose.JSONWebKey) bool { return k.Algorithm == string(alg) })]
 }
 
-// loadKeys reads the token keys. It adds a generation when one is due, and deletes those that are no longer published.
-func (p *Provider) loadKeys(ctx context.Context) error {
-	now := p.cfg.Now()
-	generations, err := p.readGenerations(ctx)
+// tokenKeys keeps, rotates and publishes the keys of tokens and cookies. It owns the table oidc_keys.
+type tokenKeys struct {
+	cfg    *Config
+	reader *store.Statements
+	writer *store.Writer
+
+	loaded atomic.Pointer[keyRing]
+	checks *store.Batcher[struct{}, struct{}] // runs noticeReplacement
+}
+
+// ring returns the keys that were loaded last.
+func (tk *tokenKeys) ring() *keyRing { return tk.loaded.Load() }
+
+// load reads the token keys. It adds a generation when one is due, and deletes those that are no longer published.
+func (tk *tokenKeys) load(ctx context.Context) error {
+	now := tk.cfg.Now()
+	generations, err := tk.readGenerations(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,26 +99,26 @@ func (p *Provider) loadKeys(ctx context.Context) error {
 		if n > 0 {
 			number, activeFrom = generations[n-1].number+1, now.Add(keyOverlap)
 		}
-		if err := p.addGeneration(ctx, number, activeFrom); err != nil {
+		if err := tk.addGeneration(ctx, number, activeFrom); err != nil {
 			return err
 		}
-		if generations, err = p.readGenerations(ctx); err != nil {
+		if generations, err = tk.readGenerations(ctx); err != nil {
 			return err
 		}
 	}
 	ring, oldest := newKeyRing(generations, now)
-	if ring.cookie, err = p.cfg.Secrets.Key(ctx, cookieKeyName); err != nil {
+	if ring.cookie, err = tk.cfg.Secrets.Key(ctx, cookieKeyName); err != nil {
 		return err
 	}
-	p.keys.Store(ring)
+	tk.loaded.Store(ring)
 	if oldest > generations[0].number {
-		_, err = p.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, oldest)
+		_, err = tk.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, oldest)
 	}
 	return err
 }
 
-func (p *Provider) readGenerations(ctx context.Context) (generations []generation, err error) {
-	rows, err := p.cfg.DB.QueryContext(ctx, `SELECT generation, active_from, jwks FROM oidc_keys ORDER BY generation`)
+func (tk *tokenKeys) readGenerations(ctx context.Context) (generations []generation, err error) {
+	rows, err := tk.cfg.DB.QueryContext(ctx, `SELECT generation, active_from, jwks FROM oidc_keys ORDER BY generation`)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +130,7 @@ func (p *Provider) readGenerations(ctx context.Context) (generations []generatio
 		if err := rows.Scan(&number, &activeFrom, &encoded); err != nil {
 			return nil, err
 		}
-		if encoded, err = p.cfg.Secrets.Decrypt("oidc_keys.jwks", number, encoded); err != nil {
+		if encoded, err = tk.cfg.Secrets.Decrypt("oidc_keys.jwks", number, encoded); err != nil {
 			return nil, err
 		}
 		if err := json.Unmarshal(encoded, &set); err != nil {
@@ -136,7 +147,7 @@ func (p *Provider) readGenerations(ctx context.Context) (generations []generatio
 }
 
 // addGeneration generates keys and stores them, unless another instance was faster.
-func (p *Provider) addGeneration(ctx context.Context, number int64, activeFrom time.Time) error {
+func (tk *tokenKeys) addGeneration(ctx context.Context, number int64, activeFrom time.Time) error {
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return err
@@ -157,54 +168,80 @@ func (p *Provider) addGeneration(ctx context.Context, number int64, activeFrom t
 	if err != nil {
 		return err
 	}
-	if encoded, err = p.cfg.Secrets.Encrypt(ctx, p.reader, "oidc_keys.jwks", number, encoded); err != nil {
+	if encoded, err = tk.cfg.Secrets.Encrypt(ctx, tk.reader, "oidc_keys.jwks", number, encoded); err != nil {
 		return err
 	}
-	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+	_, err = tk.writer.Exec(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		number, activeFrom.UnixMilli(), encoded)
 	return err
 }
 
-// ReplaceKeys replaces the keys of tokens and cookies without an overlap, and withdraws the old ones from the ledger.
-// Every instance notices before it answers its next request.
-func (p *Provider) ReplaceKeys(ctx context.Context) error {
+// replace implements Provider.ReplaceKeys.
+func (tk *tokenKeys) replace(ctx context.Context) error {
 	var next int64
-	if err := p.reader.QueryRowContext(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
+	if err := tk.reader.QueryRowContext(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
 		return fmt.Errorf("replacing the token keys: %w", err)
 	}
-	if err := cmp.Or(p.cfg.Secrets.DeleteKey(ctx, cookieKeyName), p.addGeneration(ctx, next, p.cfg.Now())); err != nil {
+	err := cmp.Or(tk.cfg.Secrets.DeleteKey(ctx, cookieKeyName), tk.addGeneration(ctx, next, tk.cfg.Now()))
+	if err != nil {
 		return err
 	}
-	if _, err := p.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, next); err != nil {
+	if _, err := tk.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, next); err != nil {
 		return fmt.Errorf("replacing the token keys: %w", err)
 	}
-	if err := p.loadKeys(ctx); err != nil {
+	if err := tk.load(ctx); err != nil {
 		return err
 	}
-	return p.publishKeys(ctx)
+	return tk.publish(ctx)
+}
+
+// refresh makes sure that the ring has no key that another instance has replaced.
+func (tk *tokenKeys) refresh(ctx context.Context) error {
+	_, err := tk.checks.Do(ctx, struct{}{})
+	return err
 }
 
 // noticeReplacement loads the keys again if one of them has left the database. Concurrent requests share one check.
-func (p *Provider) noticeReplacement(ctx context.Context, requests []struct{}) ([]struct{}, error) {
+func (tk *tokenKeys) noticeReplacement(ctx context.Context, requests []struct{}) ([]struct{}, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var oldest int64
-	err := p.reader.QueryRowContext(ctx, `SELECT coalesce(min(generation), 0) FROM oidc_keys`).Scan(&oldest)
-	if err == nil && oldest > p.keys.Load().oldest {
-		err = p.loadKeys(ctx)
+	err := tk.reader.QueryRowContext(ctx, `SELECT coalesce(min(generation), 0) FROM oidc_keys`).Scan(&oldest)
+	if err == nil && oldest > tk.ring().oldest {
+		err = tk.load(ctx)
 	}
 	return requests, err
 }
 
-// publishKeys puts the keys on the ledger. It repeats that if another instance has replaced them in the meantime.
-func (p *Provider) publishKeys(ctx context.Context) error {
+// publish puts the keys on the ledger. It repeats that if another instance has replaced them in the meantime.
+func (tk *tokenKeys) publish(ctx context.Context) error {
 	for {
-		ring := p.keys.Load()
-		if err := p.cfg.Directory.Sync(ctx, Operator{Name: p.cfg.Ledger.Operator(), Issuer: p.cfg.Issuer, Keys: ring.public}); err != nil {
+		ring := tk.ring()
+		if err := tk.cfg.Directory.Sync(ctx, Operator{Name: tk.cfg.Ledger.Operator(), Issuer: tk.cfg.Issuer, Keys: ring.public}); err != nil {
 			return err
 		}
-		if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil || p.keys.Load().oldest == ring.oldest {
+		if err := tk.refresh(ctx); err != nil || tk.ring().oldest == ring.oldest {
 			return err
 		}
 	}
+}
+
+// A hint is an ID token that an app has sent back.
+type hint struct {
+	Issuer   string `json:"iss"`
+	Subject  string `json:"sub"`
+	ClientID string `json:"aud"`
+	AuthTime int64  `json:"auth_time"` // only ID tokens have it
+
+	SessionID string `json:"sid"` // empty after a login without a browser
+}
+
+// idTokenHint verifies one of the provider's ID tokens, or returns nil. The token may have expired.
+func (tk *tokenKeys) idTokenHint(token string) *hint {
+	var h hint
+	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256, jose.ES256})
+	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: tk.ring().public}, &h) != nil || h.Issuer != tk.cfg.Issuer || h.AuthTime == 0 {
+		return nil
+	}
+	return &h
 }

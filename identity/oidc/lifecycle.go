@@ -17,10 +17,18 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp. Nobody can sign
-// in to the app until its site serves Client.Publish, unless it is exempt.
-func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
-	if err := cmp.Or(r.normalise(), p.checkAdmission(ctx, &r, nil)); err != nil {
+// A registrar registers, changes and removes apps. Only it writes the table oidc_clients.
+type registrar struct {
+	cfg       *Config
+	writer    *store.Writer
+	sites     *site.Checker
+	clients   *clients
+	admission *admission
+}
+
+// register implements Provider.RegisterApp.
+func (rg *registrar) register(ctx context.Context, r Registration) (*Client, error) {
+	if err := cmp.Or(r.normalise(), rg.admission.checkRegistration(ctx, &r, nil)); err != nil {
 		return nil, err
 	}
 	id, record := login.NewID(), &clientRecord{Registration: r}
@@ -30,42 +38,42 @@ func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, er
 		return nil, err
 	}
 	// A row counts only once the ledger has the app, so a failure after this statement leaves nothing usable behind.
-	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-		id, string(encoded), p.cfg.Now().UnixMilli())
+	_, err = rg.writer.Exec(ctx, `INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+		id, string(encoded), rg.cfg.Now().UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("storing the app: %w", err)
 	}
-	if err := apps.Register(ctx, p.cfg.Ledger, *p.listing(id, record)); err != nil {
+	if err := apps.Register(ctx, rg.cfg.Ledger, *rg.clients.listing(id, record)); err != nil {
 		return nil, fmt.Errorf("publishing the app: %w", err)
 	}
-	return p.checkClient(ctx, id, record, secret)
+	return rg.checkClient(ctx, id, record, secret)
 }
 
-// ShowApp returns one of the operator's apps, after reading its site's files again.
-func (p *Provider) ShowApp(ctx context.Context, id string) (*Client, error) {
-	record, err := p.registered(ctx, id)
+// show implements Provider.ShowApp.
+func (rg *registrar) show(ctx context.Context, id string) (*Client, error) {
+	record, err := rg.clients.registered(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return p.checkClient(ctx, id, record, "")
+	return rg.checkClient(ctx, id, record, "")
 }
 
-// Apps returns at most limit of the operator's apps whose ids follow after, in the order of their ids.
-func (p *Provider) Apps(ctx context.Context, after string, limit int) (list []Client, err error) {
+// list implements Provider.Apps.
+func (rg *registrar) list(ctx context.Context, after string, limit int) (list []Client, err error) {
 	for len(list) < limit {
-		ids, err := store.Collect(ctx, p.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT $2`,
+		ids, err := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT $2`,
 			after, limit-len(list))
 		if err != nil || len(ids) == 0 {
 			return list, store.Wrap("listing the apps", err)
 		}
 		for _, after = range ids {
-			record, err := p.registered(ctx, after)
+			record, err := rg.clients.registered(ctx, after)
 			if is(err, reason.UnknownApp) {
 				continue
 			} else if err != nil {
 				return nil, err
 			}
-			c, err := p.describeClient(ctx, after, record, "")
+			c, err := rg.describeClient(ctx, after, record, "")
 			if err != nil {
 				return nil, err
 			}
@@ -101,54 +109,53 @@ func (u *Update) apply(r *clientRecord) error {
 	return r.normalise()
 }
 
-// UpdateApp changes an app. It refuses a new name with reason.AppUnproved until the app's site lists that name, because
-// all logins would fail. After any other failure, the call can be repeated.
-func (p *Provider) UpdateApp(ctx context.Context, u Update) (*Client, error) {
-	record, err := p.changeClient(ctx, u.ID, func(r *clientRecord) error {
+// update implements Provider.UpdateApp.
+func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
+	record, err := rg.changeClient(ctx, u.ID, func(r *clientRecord) error {
 		name, operators := r.Name, r.Operators
-		if err := cmp.Or(u.apply(r), p.checkAdmission(ctx, &r.Registration, operators)); err != nil || r.Name == name {
+		err := cmp.Or(u.apply(r), rg.admission.checkRegistration(ctx, &r.Registration, operators))
+		if err != nil || r.Name == name {
 			return err
 		}
-		c, err := p.checkClient(ctx, u.ID, r, "")
+		c, err := rg.checkClient(ctx, u.ID, r, "")
 		if err != nil {
 			return err
 		}
 		if !c.Proof.Proved {
 			return reason.New(reason.AppUnproved, "first add an entry with the new name: %s", c.Proof.Problem)
 		}
-		return apps.Register(ctx, p.cfg.Ledger, *p.listing(u.ID, r))
+		return apps.Register(ctx, rg.cfg.Ledger, *rg.clients.listing(u.ID, r))
 	})
 	if err == nil && u.Exempt != nil && !*u.Exempt {
-		err = p.sites.Forget(ctx, u.ID)
+		err = rg.sites.Forget(ctx, u.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return p.checkClient(ctx, u.ID, record, "")
+	return rg.checkClient(ctx, u.ID, record, "")
 }
 
-// RemoveApp removes an app for good. Its credentials, tokens and pending logins stop working at once, and each operator
-// withdraws its subscribers' consents to it within about an hour. The call can be repeated.
-func (p *Provider) RemoveApp(ctx context.Context, id string) error {
-	app, removed, err := apps.Find(p.cfg.Ledger, id)
+// remove implements Provider.RemoveApp.
+func (rg *registrar) remove(ctx context.Context, id string) error {
+	app, removed, err := apps.Find(rg.cfg.Ledger, id)
 	switch {
 	case err != nil:
 		return err
-	case app.Operator != p.cfg.Ledger.Operator():
+	case app.Operator != rg.cfg.Ledger.Operator():
 		return reason.New(reason.UnknownApp, "it is registered with %s", app.Operator)
 	case !removed:
-		if err := apps.Remove(ctx, p.cfg.Ledger, id); err != nil {
+		if err := apps.Remove(ctx, rg.cfg.Ledger, id); err != nil {
 			return fmt.Errorf("removing the app from the ledger: %w", err)
 		}
 	}
-	_, err = p.writer.Exec(ctx, `DELETE FROM oidc_clients WHERE id = $1`, id)
-	return cmp.Or(err, p.sites.Forget(ctx, id))
+	_, err = rg.writer.Exec(ctx, `DELETE FROM oidc_clients WHERE id = $1`, id)
+	return cmp.Or(err, rg.sites.Forget(ctx, id))
 }
 
 // changeClient applies a change to an app's record. It starts again if another request has changed the record meanwhile.
-func (p *Provider) changeClient(ctx context.Context, id string, change func(*clientRecord) error) (*clientRecord, error) {
+func (rg *registrar) changeClient(ctx context.Context, id string, change func(*clientRecord) error) (*clientRecord, error) {
 	for {
-		record, err := p.registered(ctx, id)
+		record, err := rg.clients.registered(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -159,7 +166,7 @@ func (p *Provider) changeClient(ctx context.Context, id string, change func(*cli
 		if err != nil {
 			return nil, err
 		}
-		saved, err := p.writer.Exec(ctx, `UPDATE oidc_clients SET data = $2 WHERE id = $1 AND data = $3`, id, string(encoded), record.stored)
+		saved, err := rg.writer.Exec(ctx, `UPDATE oidc_clients SET data = $2 WHERE id = $1 AND data = $3`, id, string(encoded), record.stored)
 		if saved || err != nil {
 			return record, err
 		}
@@ -167,23 +174,23 @@ func (p *Provider) changeClient(ctx context.Context, id string, change func(*cli
 }
 
 // checkClient is describeClient after a new check of the app's site.
-func (p *Provider) checkClient(ctx context.Context, id string, r *clientRecord, secret string) (*Client, error) {
-	if _, err := p.sites.Check(ctx, p.listing(id, r)); err != nil {
+func (rg *registrar) checkClient(ctx context.Context, id string, r *clientRecord, secret string) (*Client, error) {
+	if _, err := rg.sites.Check(ctx, rg.clients.listing(id, r)); err != nil {
 		return nil, err
 	}
-	return p.describeClient(ctx, id, r, secret)
+	return rg.describeClient(ctx, id, r, secret)
 }
 
 // describeClient returns an app as admins see it.
-func (p *Provider) describeClient(ctx context.Context, id string, r *clientRecord, secret string) (_ *Client, err error) {
-	app := p.listing(id, r)
-	c := &Client{ID: id, Secret: secret, Issuer: p.cfg.Issuer, Registration: r.Registration, Publish: site.Publications(app)}
+func (rg *registrar) describeClient(ctx context.Context, id string, r *clientRecord, secret string) (_ *Client, err error) {
+	app := rg.clients.listing(id, r)
+	c := &Client{ID: id, Secret: secret, Issuer: rg.cfg.Issuer, Registration: r.Registration, Publish: site.Publications(app)}
 	c.Admits = append([]string{app.Operator}, r.visitors(app.Operator)...)
 	for _, old := range r.Retired {
-		if old.Expires.After(p.cfg.Now()) && old.Expires.After(c.OverlapUntil) {
+		if old.Expires.After(rg.cfg.Now()) && old.Expires.After(c.OverlapUntil) {
 			c.OverlapUntil = old.Expires.UTC().Truncate(time.Second)
 		}
 	}
-	c.Proof, err = p.sites.Status(ctx, app)
+	c.Proof, err = rg.sites.Status(ctx, app)
 	return c, err
 }

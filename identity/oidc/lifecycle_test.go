@@ -61,7 +61,7 @@ func TestRotationKeepsUsers(t *testing.T) {
 	works(false, first)
 	works(true, second, keyA, keyB)
 
-	backup := testkit.Must(o.registered(t.Context(), shop.ID)).stored
+	backup := testkit.Must(o.clients.registered(t.Context(), shop.ID)).stored
 	works(true, testkit.Must(rotate(0)).Secret)
 	works(false, second, keyA, keyB)
 
@@ -78,7 +78,7 @@ func TestRotationKeepsUsers(t *testing.T) {
 	mobile := testkit.Must(o.RegisterApp(t.Context(), Registration{Name: "Shop", Kind: apps.Native, Origin: shop.Origin,
 		RedirectURIs: []string{"example.shop:/cb", "http://127.0.0.1/cb", "http://[::1]/cb", shop.Origin + "/app"}}))
 	expect(t, errOf(o.RotateApp(t.Context(), Rotation{ID: mobile.ID})), reason.BadApp)
-	if mobile.Secret != "" || testkit.Must(o.subject(t.Context(), alice.did, true, "", mobile.ID)) != sub {
+	if mobile.Secret != "" || testkit.Must(o.subjects.of(t.Context(), alice.did, true, "", mobile.ID)) != sub {
 		t.Error("the site's mobile app has a secret or another sub")
 	}
 }
@@ -125,7 +125,7 @@ func TestRemoval(t *testing.T) {
 		has(t, shop.userinfo(tokens), "error", "invalid_token")
 		has(t, shop.refresh(tokens), "error", "invalid_client")
 	}
-	expect(t, errOf(one.releaseFromHome(ctx, visit, false)), reason.LoginEnded)
+	expect(t, errOf(one.releaser.releaseFromHome(ctx, visit, false)), reason.LoginEnded)
 	expect(t, apps.Register(ctx, one.cfg.Ledger, *listed), reason.ContractRefused+4)
 
 	for i, o := range []*operator{one, two} {
@@ -158,15 +158,15 @@ func TestRotationDuringAnOutageSurvivesARestore(t *testing.T) {
 	w := newWorld(t)
 	o := w.operator("op-one")
 	ctx, id := t.Context(), o.register(Registration{}).ID
-	backup := testkit.Must(o.registered(ctx, id)).stored
+	backup := testkit.Must(o.clients.registered(ctx, id)).stored
 	w.ledger.SetDown(true)
 	testkit.Must(o.RotateApp(ctx, Rotation{ID: id}))
 	w.ledger.SetDown(false)
-	if err := o.recordRotations(ctx); err != nil {
+	if err := o.registrar.recordRotations(ctx); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Must(o.cfg.DB.Exec(`UPDATE oidc_clients SET data = $1`, backup))
-	if testkit.Must(o.registered(ctx, id)).SecretHash != nil {
+	if testkit.Must(o.clients.registered(ctx, id)).SecretHash != nil {
 		t.Error("the restore has brought back the replaced secret")
 	}
 }

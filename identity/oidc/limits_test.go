@@ -37,8 +37,8 @@ func TestOneAddressCannotLockOthersOut(t *testing.T) {
 	}
 	flood("+8613900000009").shows(t, http.StatusTooManyRequests, "your network")
 	s := o.sessions.draft(flowCode, ask{ClientID: shop.ID})
-	s.sender = o.senderOf(&http.Request{RemoteAddr: "127.0.0.2:1"})
-	expect(t, o.askPerson(t.Context(), s, methodQR, "", nil), reason.AddressFlood)
+	s.sender = o.hasher.senderOf(&http.Request{RemoteAddr: "127.0.0.2:1"})
+	expect(t, o.prompter.askPerson(t.Context(), s, methodQR, "", nil), reason.AddressFlood)
 
 	for range 2 * o.sessions.perAddress { // Approved logins do not count.
 		b := tabAt(3).open(shop.authorizeURL("openid")).enter(aliceNumber)
@@ -80,7 +80,7 @@ func TestStrangersCannotBlockANumber(t *testing.T) {
 	for range maxUnapproved {
 		own.open(bank.authorizeURL("openid") + "&prompt=login").enter(bobNumber)
 	}
-	if list := testkit.Must(o.sessions.sentTo(t.Context(), o.target(bobNumber))); len(list) == 0 || !list[0].anonymous() {
+	if list := testkit.Must(o.sessions.sentTo(t.Context(), o.hasher.target(bobNumber))); len(list) == 0 || !list[0].anonymous() {
 		t.Error("a browser counts as known for another number")
 	}
 }
@@ -139,7 +139,7 @@ func TestLoginInCookie(t *testing.T) {
 			t.Errorf("a browser would drop a cookie of %d bytes", len(c.String()))
 		}
 	}
-	if o.bound(r, path.Base(b.url)) == nil || o.bound(r, o.sessions.draft(flowCode, ask{}).id) != nil {
+	if o.cookies.bound(r, path.Base(b.url)) == nil || o.cookies.bound(r, o.sessions.draft(flowCode, ask{}).id) != nil {
 		t.Error("the cookie does not fit exactly one login")
 	}
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
-	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -22,8 +21,21 @@ type PasskeyLink struct {
 	Expires time.Time `json:"expires"`
 }
 
-// NewPasskeyLink returns a link for one of the operator's subscribers. Their earlier link stops working.
-func (p *Provider) NewPasskeyLink(ctx context.Context, did string) (*PasskeyLink, error) {
+// linkPages serves the pages on which the holder of a link creates a passkey.
+type linkPages struct {
+	cfg       *Config
+	pages     *pages.Renderer
+	sessions  *sessions
+	hasher    *hasher
+	passkeys  *relyingParty
+	cookies   *cookies
+	responder *responder
+	prompter  *prompter
+	signIn    *signInPages
+}
+
+// newLink implements Provider.NewPasskeyLink.
+func (p *linkPages) newLink(ctx context.Context, did string) (*PasskeyLink, error) {
 	if p.passkeys == nil {
 		return nil, reason.New(reason.BadRequest, "passkeys need an issuer with a host name instead of an address")
 	}
@@ -34,7 +46,7 @@ func (p *Provider) NewPasskeyLink(ctx context.Context, did string) (*PasskeyLink
 	return &PasskeyLink{URL: p.cfg.Issuer + linkPath + "#" + token, Expires: expires}, nil
 }
 
-func (p *Provider) mountLink(mux *http.ServeMux) {
+func (p *linkPages) mountLink(mux *http.ServeMux) {
 	if p.passkeys == nil {
 		return
 	}
@@ -44,38 +56,28 @@ func (p *Provider) mountLink(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+linkPath+"/done", func(w http.ResponseWriter, r *http.Request) {
 		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "link-used", Next: accountPath})
 	})
-	mux.Handle("POST "+linkPath+"/options", serveJSON(p, p.beginLink))
-	mux.Handle("POST "+linkPath, serveJSON(p, p.finishLink))
+	mux.Handle("POST "+linkPath+"/options", serveJSON(p.responder, p.beginLink))
+	mux.Handle("POST "+linkPath, serveJSON(p.responder, p.finishLink))
 }
 
 // linkChallenge returns the WebAuthn challenge of a link. It needs no state, because the token is random and works once.
 func linkChallenge(token string) []byte { return digest("passkey link " + token) }
 
-func (p *Provider) beginLink(ctx context.Context, in ceremonyResult) (*ceremony, error) {
+func (p *linkPages) beginLink(ctx context.Context, in ceremonyResult) (*ceremony, error) {
 	who, err := p.cfg.Persons.ByLink(ctx, in.Link)
 	if err != nil {
 		return nil, err
 	}
-	return p.linkCeremony(ctx, who, in.Link)
+	return p.passkeys.linkCeremony(ctx, who, in.Link)
 }
 
-// linkCeremony begins the creation of a passkey by the holder of a link.
-func (p *Provider) linkCeremony(ctx context.Context, who *person.Person, token string) (*ceremony, error) {
-	options, err := p.creationOptions(ctx, who)
-	if err != nil {
-		return nil, err
-	}
-	options.Challenge = linkChallenge(token)
-	return &ceremony{Options: options}, nil
-}
-
-func (p *Provider) finishLink(ctx context.Context, in ceremonyResult) (map[string]string, error) {
+func (p *linkPages) finishLink(ctx context.Context, in ceremonyResult) (map[string]string, error) {
 	who, err := p.cfg.Persons.ByLink(ctx, in.Link)
 	if err != nil {
 		return nil, err
 	}
 	challenge := base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link))
-	passkey, err := p.verifyRegistration(passkeyUser{Person: who}, challenge, in.Credential)
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: who}, challenge, in.Credential)
 	if err != nil {
 		return nil, reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}

@@ -51,8 +51,8 @@ func (o *operator) listener() *listener {
 // notify lets each operator in turn deliver its due notices.
 func notify(operators ...*operator) {
 	for _, o := range operators {
-		expect(o.t, o.dispatchNotices(o.t.Context()), reason.Accepted)
-		o.couriers.running.Wait()
+		expect(o.t, o.notices.dispatch(o.t.Context()), reason.Accepted)
+		o.notices.wait()
 	}
 }
 
@@ -83,7 +83,7 @@ func (b *tab) restartBrowser(operators ...*operator) {
 	for _, o := range operators {
 		for _, kind := range []string{sessionCookie, accountCookie} {
 			b.Jar.SetCookies(testkit.Must(url.Parse(o.cfg.Issuer)),
-				[]*http.Cookie{{Name: o.siteCookie(kind), Path: "/", MaxAge: -1}})
+				[]*http.Cookie{{Name: o.cookies.siteCookie(kind), Path: "/", MaxAge: -1}})
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestNoticesAreRetried(t *testing.T) {
 	v.logout().submit("confirm")
 
 	t.Log("an app that does not answer delays no other")
-	expect(t, o.dispatchNotices(t.Context()), reason.Accepted)
+	expect(t, o.notices.dispatch(t.Context()), reason.Accepted)
 	for tick := time.Tick(time.Millisecond); o.count("oidc_logouts") != "1"; {
 		<-tick
 	}
@@ -275,8 +275,8 @@ func TestOnlyTheHomeOperatorEndsAVisit(t *testing.T) {
 	v := visitor{shop, newTab(), t, bob, bobNumber, "op-two"}
 	tokens := v.login()
 	notice := logoutNotice{Visits: []string{tokens.text("refresh_token")[:idLength]}}
-	forged := testkit.Must(one.operator("op-three").seal(typeVisitsEnded, "op-one", notice))
-	testkit.Must(one.endVisits(t.Context(), envelope{forged}))
+	forged := testkit.Must(one.operator("op-three").peers.seal(typeVisitsEnded, "op-one", notice))
+	testkit.Must(one.logouts.endVisits(t.Context(), envelope{forged}))
 	v.claims(v.refresh(tokens))
 }
 
@@ -376,7 +376,7 @@ func TestListedBrowserCannotBeClaimed(t *testing.T) {
 	owner, thief := o.visitWithPasskey(passkey), newTab()
 	id := otherBrowser(o.visitWithCard(alice))
 	thief.Jar.SetCookies(testkit.Must(url.Parse(o.cfg.Issuer)),
-		[]*http.Cookie{{Name: o.siteCookie(lastCookie), Value: id, Path: "/"}})
+		[]*http.Cookie{{Name: o.cookies.siteCookie(lastCookie), Value: id, Path: "/"}})
 	thief.show(thief.PostForm(o.cfg.Issuer+accountPath+"/sign-out", nil))
 	owner.open(o.cfg.Issuer+accountPath).shows(t, http.StatusOK, `id="account"`)
 }

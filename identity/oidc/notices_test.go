@@ -23,7 +23,7 @@ import (
 func (o *operator) copiesAll() {
 	o.t.Helper()
 	o.skip(time.Millisecond)
-	expect(o.t, o.copyNotices(o.t.Context(), map[string]*numbers.Copier{}), reason.Accepted)
+	expect(o.t, o.verifier.copyNotices(o.t.Context(), map[string]*numbers.Copier{}), reason.Accepted)
 }
 
 // copiesFrom makes an operator copy the notices that a dishonest recipient lists.
@@ -48,7 +48,7 @@ func TestHolderAssertsAPortedNumber(t *testing.T) {
 func testNotices(t *testing.T, two, three *operator) {
 	ctx, one, copiers := t.Context(), two.operator("op-one"), map[string]*numbers.Copier{}
 	alice := one.enrol(aliceNumber, "Alice")
-	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	expect(t, three.verifier.copyNotices(ctx, copiers), reason.Accepted)
 	testkit.Must(two.PortIn(ctx, alice.porting(two, nil)))
 	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
 	mallory := one.enrol(aliceNumber, "Mallory")
@@ -59,13 +59,13 @@ func testNotices(t *testing.T, two, three *operator) {
 		}
 	}
 	believes(true, "before it has a notice")
-	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	expect(t, three.verifier.copyNotices(ctx, copiers), reason.Accepted)
 	believes(false, "with a notice")
 	if got := fmt.Sprint(three.Quotas(ctx)); !strings.Contains(got, "op-two 1 ") {
 		t.Errorf("the quotas are %s", got)
 	}
 	if page := testkit.Must(json.Marshal(testkit.Must(two.numbers.Notices(ctx, numbers.Cursor{})))); strings.Contains(string(page), alice.did) ||
-		strings.Contains(string(page), one.numberSalt(aliceNumber, alice.did)) {
+		strings.Contains(string(page), one.hasher.numberSalt(aliceNumber, alice.did)) {
 		t.Errorf("the notices reveal the person: %s", page)
 	}
 
@@ -79,7 +79,7 @@ func testNotices(t *testing.T, two, three *operator) {
 
 	expect(t, two.cfg.Persons.Erase(ctx, alice.did), reason.Accepted)
 	two.skip(24 * time.Hour)
-	expect(t, three.copyNotices(ctx, copiers), reason.Accepted)
+	expect(t, three.verifier.copyNotices(ctx, copiers), reason.Accepted)
 	believes(true, "a day after the person's erasure")
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon"
@@ -54,34 +55,40 @@ func (r *release) verifyNumber(check func(number string) error) error {
 	return err
 }
 
+// A numberVerifier decides whether a number belongs to a person, and exchanges the evidence with other operators.
+type numberVerifier struct {
+	cfg     *Config
+	numbers *numbers.Service
+	hasher  *hasher
+	keys    *tokenKeys
+	peers   *peers
+
+	quotas atomic.Pointer[[]daemon.Quota] // see copyNotices
+}
+
 // verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for it.
-func (p *Provider) verifyOwnNumber(ctx context.Context, r *release) error {
-	r.Home = p.cfg.Ledger.Operator()
+func (v *numberVerifier) verifyOwnNumber(ctx context.Context, r *release) error {
+	r.Home = v.cfg.Ledger.Operator()
 	return r.verifyNumber(func(number string) (err error) {
-		if r.Statement, err = p.numbers.CheckOwn(ctx, r.DID, number); err == nil && r.Statement == nil {
-			r.NumberSalt = p.numberSalt(number, r.DID)
+		if r.Statement, err = v.numbers.CheckOwn(ctx, r.DID, number); err == nil && r.Statement == nil {
+			r.NumberSalt = v.hasher.numberSalt(number, r.DID)
 		}
 		if err == nil {
-			r.FormerOwners, err = p.numbers.FormerOwners(ctx, r.DID, number)
+			r.FormerOwners, err = v.numbers.FormerOwners(ctx, r.DID, number)
 		}
 		return err
 	})
 }
 
-// numberSalt returns the salt of this holder's statements. It needs no record, so it outlasts the person's return.
-func (p *Provider) numberSalt(number, did string) string {
-	return p.target("salt " + number + " " + did)
-}
-
 // verifyVisitorNumber is verifyNumber for a release from the operator that the ledger names as the person's home. It
 // removes a number that is not verified.
-func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
+func (v *numberVerifier) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
 	r.Home = home
 	err := r.verifyNumber(func(number string) error {
 		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt, Former: r.FormerOwners}
-		err := p.numbers.Check(ctx, a)
-		if is(err, reason.BadNumberStatement) && p.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
-			err = p.numbers.Check(ctx, a)
+		err := v.numbers.Check(ctx, a)
+		if is(err, reason.BadNumberStatement) && v.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
+			err = v.numbers.Check(ctx, a)
 		}
 		return err
 	})
@@ -92,53 +99,53 @@ func (p *Provider) verifyVisitorNumber(ctx context.Context, r *release, home str
 	return err
 }
 
-// RenewStatements obtains the statements that are missing or due. Run calls it regularly.
-func (p *Provider) RenewStatements(ctx context.Context) (numbers.Renewal, error) {
-	if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil {
+// renewStatements implements Provider.RenewStatements.
+func (v *numberVerifier) renewStatements(ctx context.Context) (numbers.Renewal, error) {
+	if err := v.keys.refresh(ctx); err != nil {
 		return numbers.Renewal{}, err
 	}
-	return p.numbers.Renew(ctx, p.askForStatements)
+	return v.numbers.Renew(ctx, v.askForStatements)
 }
 
 // askForStatements is a numbers.Requester.
-func (p *Provider) askForStatements(ctx context.Context, holder string, requests []numbers.Request) ([]numbers.Grant, error) {
+func (v *numberVerifier) askForStatements(ctx context.Context, holder string, requests []numbers.Request) ([]numbers.Grant, error) {
 	var answer statements
-	err := p.askHome(ctx, holder, question{statementsPath, typeStatementRequest, typeStatements}, statements{Requests: requests}, &answer)
+	err := v.peers.askHome(ctx, holder, question{statementsPath, typeStatementRequest, typeStatements}, statements{Requests: requests}, &answer)
 	return answer.Issued, err
 }
 
 // issueStatements answers another operator's askForStatements.
-func (p *Provider) issueStatements(ctx context.Context, in envelope) (out envelope, err error) {
+func (v *numberVerifier) issueStatements(ctx context.Context, in envelope) (out envelope, err error) {
 	var asked, answer statements
-	from, err := p.open(typeStatementRequest, in.JWT, &asked)
+	from, err := v.peers.open(typeStatementRequest, in.JWT, &asked)
 	if err != nil {
 		return out, err
 	}
-	if answer.Issued, err = p.numbers.Issue(ctx, from.Name, asked.Requests, p.numberSalt); err != nil {
+	if answer.Issued, err = v.numbers.Issue(ctx, from.Name, asked.Requests, v.hasher.numberSalt); err != nil {
 		return out, err
 	}
-	out.JWT, err = p.seal(typeStatements, from.Name, answer)
+	out.JWT, err = v.peers.seal(typeStatements, from.Name, answer)
 	return out, err
 }
 
 // listNotices answers another operator's copyNotices.
-func (p *Provider) listNotices(ctx context.Context, in envelope) (out envelope, err error) {
+func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out envelope, err error) {
 	var after numbers.Cursor
-	from, err := p.open(typeNoticeRequest, in.JWT, &after)
+	from, err := v.peers.open(typeNoticeRequest, in.JWT, &after)
 	if err != nil {
 		return out, err
 	}
-	page, err := p.numbers.Notices(ctx, after)
+	page, err := v.numbers.Notices(ctx, after)
 	if err == nil {
-		out.JWT, err = p.seal(typeNotices, from.Name, page)
+		out.JWT, err = v.peers.seal(typeNotices, from.Name, page)
 	}
 	return out, err
 }
 
 // copyNotices fetches the new notices of all other operators at once, for at most a minute. The map keeps its progress.
 // Another operator's outage is no failure, because it harms only that operator's own subscribers.
-func (p *Provider) copyNotices(ctx context.Context, copiers map[string]*numbers.Copier) error {
-	others, err := p.others()
+func (v *numberVerifier) copyNotices(ctx context.Context, copiers map[string]*numbers.Copier) error {
+	others, err := v.peers.others()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	errs, quotas := make([]error, len(others)), make([]daemon.Quota, len(others))
@@ -146,22 +153,19 @@ func (p *Provider) copyNotices(ctx context.Context, copiers map[string]*numbers.
 	for i, o := range others {
 		if copiers[o.Name] == nil {
 			copiers[o.Name] = &numbers.Copier{Recipient: o.Name, Fetch: func(ctx context.Context, after numbers.Cursor) (page numbers.Page, err error) {
-				err = p.askHome(ctx, o.Name, question{noticesPath, typeNoticeRequest, typeNotices}, after, &page)
+				err = v.peers.askHome(ctx, o.Name, question{noticesPath, typeNoticeRequest, typeNotices}, after, &page)
 				return page, err
 			}}
 		}
 		c := copiers[o.Name]
 		copying.Go(func() {
-			if err := p.numbers.Copy(ctx, c); ctx.Err() == nil && !is(err, reason.HomeUnavailable, reason.UntrustedOperator) {
+			if err := v.numbers.Copy(ctx, c); ctx.Err() == nil && !is(err, reason.HomeUnavailable, reason.UntrustedOperator) {
 				errs[i] = err
 			}
 			quotas[i] = c.Quota()
 		})
 	}
 	copying.Wait()
-	p.quotas.Store(&quotas)
+	v.quotas.Store(&quotas)
 	return errors.Join(append(errs, err)...)
 }
-
-// Quotas says how many notices each other operator has given.
-func (p *Provider) Quotas(context.Context) []daemon.Quota { return *p.quotas.Load() }

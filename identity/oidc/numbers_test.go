@@ -52,7 +52,7 @@ func (o *operator) report(c person.Change) {
 // asserts returns what an operator decides if another one asserts Alice's number, whatever its own software would do.
 func (o *operator) asserts(home, did string, s *numbers.Statement) bool {
 	r := &release{DID: did, Statement: s, Attributes: map[string]any{"phone_number": aliceNumber, "phone_number_verified": true}}
-	expect(o.t, o.verifyVisitorNumber(o.t.Context(), r, home), reason.Accepted)
+	expect(o.t, o.verifier.verifyVisitorNumber(o.t.Context(), r, home), reason.Accepted)
 	return r.Attributes["phone_number_verified"] == true
 }
 
@@ -67,7 +67,7 @@ func TestOperatorAssertsRivalsNumber(t *testing.T) {
 		}
 	}
 	two.expectRenewal(0, 1)
-	expect(t, errOf(camaraBackend{two.Provider}.Line(ctx, aliceNumber)), reason.NumberNotHeld)
+	expect(t, errOf(two.network.Line(ctx, aliceNumber)), reason.NumberNotHeld)
 	// Porting the thief to the holder must not make the number verified.
 	expect(t, errOf(one.PortIn(ctx, thief.porting(one, nil))), reason.NumberNotHeld)
 
@@ -106,7 +106,7 @@ func TestStatementsFollowThePerson(t *testing.T) {
 	if two.expectRenewal(0, 1); four.asserts("op-two", thief.did, old) || one.asserts("op-two", thief.did, old) {
 		t.Error("an old statement works for another person")
 	}
-	expect(t, four.checkHome(ctx, alice.did, "op-two"), reason.UntrustedOperator)
+	expect(t, four.releaser.checkHome(ctx, alice.did, "op-two"), reason.UntrustedOperator)
 	expect(t, two.cfg.Persons.Erase(ctx, thief.did), reason.Accepted)
 
 	port(one)

@@ -7,13 +7,43 @@
 //
 // The provider stores no attributes. Each token or userinfo request reads them from the home operator's records, after
 // checking the person, the key and the consent against the ledger. A withdrawal therefore takes effect at once.
+//
+// # Parts
+//
+// A Provider only assembles its parts (parts.go), routes requests to them and runs their periodic work. Each part lists
+// the parts that it uses as fields. It uses only parts that come earlier in these lists.
+//
+// The foundations keep state and secrets:
+//   - sessions stores logins and enforces their limits.
+//   - hasher hides numbers and addresses, and tokenKeys rotates the keys of tokens and cookies.
+//   - subjects derives pairwise identifiers.
+//   - peers exchanges signed messages with other operators.
+//   - clients looks apps up.
+//   - relyingParty verifies passkeys.
+//   - cookies binds a login to its browser, and responder writes responses.
+//   - releaseLog records who gets personal data.
+//
+// The rules decide:
+//   - admission decides whom an app admits, and registrar changes apps.
+//   - numberVerifier decides whether a number is verified.
+//   - logoutQueue tells apps about logouts, and browsers signs browsers in and out.
+//   - releaser decides what an app learns about a login.
+//   - approvals checks a person's answer, and prompter asks for it.
+//
+// The endpoints serve requests:
+//   - accountPages and porting let a person manage their account and move it.
+//   - signOn routes a browser's login, and signInPages, linkPages and logouts serve its pages.
+//   - disclosures answers regulators.
+//   - protocol and camaraBackend answer apps.
+//
+// A typical login passes through protocol.authenticate, signOn.enter, signInPages.start, prompter.askPerson,
+// approvals.approve and signOn.conclude. The app's token request then reaches releaser.release.
 package oidc
 
 import (
 	"cmp"
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,10 +51,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/go-webauthn/webauthn/webauthn"
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -40,7 +67,6 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/outbound"
-	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -94,32 +120,61 @@ type Config struct {
 	Now      func() time.Time  // the default is time.Now
 }
 
+// name returns the operator's name as people see it.
+func (c *Config) name() string { return cmp.Or(c.Brand.Name, c.displayName(c.Ledger.Operator())) }
+
+// displayName returns the name under which people see an operator. It comes from the members' vote and not from the
+// operator's brand, so that no operator can pose as another.
+func (c *Config) displayName(operator string) string {
+	return cmp.Or(c.Directory.LegalName(operator), operator)
+}
+
 // A Provider serves OpenID Connect, the sign-in and account pages, the API for phones and the CAMARA APIs. It must
 // receive all paths of its issuer URL.
 type Provider struct {
-	cfg      Config
-	host     string
-	secure   bool // whether the issuer is https
-	sessions *sessions
-	reader   *store.Statements
-	writer   *store.Writer
-	protocol *protocol
-	pages    *pages.Renderer
-	passkeys *webauthn.WebAuthn // nil if the issuer's host cannot be a relying party id
-	mux      *http.ServeMux
-	wallets  *credential.Issuer // nil unless ServeWallets was called
-	handler  http.Handler
-	web      *http.Client // for URLs that other operators or apps chose
+	cfg     Config // all parts read it, and none changes it
+	mux     *http.ServeMux
+	handler http.Handler
 
-	targetKey []byte // hides phone numbers and addresses in the database, and derives pairwise secrets
-	keys      atomic.Pointer[keyRing]
-	keyChecks *store.Batcher[struct{}, struct{}] // see noticeReplacement
-	sites     *site.Checker
-	numbers   *numbers.Service
-	prompts   *prompts
-	couriers  couriers
-	releases  releaseCounts
-	quotas    atomic.Pointer[[]daemon.Quota] // see copyNotices
+	reader  *store.Statements
+	writer  *store.Writer
+	web     *http.Client // for URLs that other operators or apps chose
+	pages   *pages.Renderer
+	sites   *site.Checker
+	numbers *numbers.Service
+
+	// The foundations. In all three groups, a part uses only the parts before it.
+	sessions  *sessions
+	hasher    *hasher
+	keys      *tokenKeys
+	subjects  *subjects
+	peers     *peers
+	clients   *clients
+	passkeys  *relyingParty
+	cookies   *cookies
+	responder *responder
+	audit     *releaseLog
+
+	// The rules.
+	admission *admission
+	registrar *registrar
+	verifier  *numberVerifier
+	notices   *logoutQueue
+	browsers  *browsers
+	releaser  *releaser
+	approvals *approvals
+	prompter  *prompter
+
+	// The endpoints.
+	accounts    *accountPages
+	porting     *porting
+	signOn      *signOn
+	signIn      *signInPages
+	links       *linkPages
+	logouts     *logouts
+	disclosures *disclosures
+	protocol    *protocol
+	network     *camaraBackend
 }
 
 // New returns a provider. It needs only the database. The caller should also start Run.
@@ -138,34 +193,16 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &Provider{cfg: cfg, host: u.Hostname(), secure: u.Scheme == "https", prompts: newPrompts(),
-		reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
+	p := &Provider{cfg: cfg, reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
 		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
-	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
-		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
-	p.sites = site.NewChecker(site.Config{DB: cfg.DB, Ledger: cfg.Ledger, Web: cmp.Or(cfg.Sites, p.web), Exempt: p.isExempt,
-		Development: cfg.AcceptUncheckedApps, Now: cfg.Now})
-	p.numbers = numbers.New(numbers.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Now: cfg.Now})
-	p.quotas.Store(new([]daemon.Quota))
-	p.keyChecks = store.NewBatcher(p.noticeReplacement)
-	if p.targetKey, err = cfg.Secrets.Key(ctx, "oidc-target"); err != nil {
+	if err := p.buildFoundations(ctx, u); err != nil {
 		return nil, err
 	}
-	if err := p.loadKeys(ctx); err != nil {
-		return nil, fmt.Errorf("loading the token keys: %w", err)
-	}
-	brand := cfg.Brand
-	brand.Name = p.Name()
-	if p.pages, err = pages.New(brand); err != nil {
+	p.buildRules()
+	if err := p.buildEndpoints(); err != nil {
 		return nil, err
 	}
-	if p.passkeys, err = newRelyingParty(p.host, cfg.Issuer, brand.Name); err != nil {
-		return nil, err
-	}
-	if p.protocol, err = newProtocol(p); err != nil {
-		return nil, err
-	}
-	cfg.Persons.OnSignOut(p.announceSignOut)
+	cfg.Persons.OnSignOut(p.notices.announceSignOut)
 	p.mux = p.routes()
 	p.handler = http.MaxBytesHandler(p.mux, maxBody)
 	return p, nil
@@ -174,70 +211,61 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 func (p *Provider) routes() *http.ServeMux {
 	mux := http.NewServeMux()
 	p.protocol.mount(mux)
-	mux.Handle("POST "+phone.RequestsPath, serveJSON(p, p.pending))
-	mux.Handle("POST "+phone.AnswersPath, serveJSON(p, p.answerFromPhone))
-	mux.Handle("POST "+releasePath, serveJSON(p, p.releaseToOperator))
-	mux.Handle("POST "+remoteLogoutPath, serveJSON(p, p.logoutForOperator))
-	mux.Handle("POST "+visitsEndedPath, serveJSON(p, p.endVisits))
-	mux.Handle("POST "+phone.IdentityPath, serveJSON(p, p.identify))
-	mux.Handle("POST "+portingPath, serveJSON(p, p.portOut))
-	mux.Handle("POST "+statementsPath, serveJSON(p, p.issueStatements))
-	mux.Handle("POST "+noticesPath, serveJSON(p, p.listNotices))
-	mux.Handle("POST "+disclosure.Path, serveJSON(p, p.discloseSubject))
-	mux.Handle("POST "+referredDisclosurePath, serveJSON(p, p.discloseToOperator))
-	mux.HandleFunc("GET /consents/{id}/proof", p.serveConsentProof)
+	mux.Handle("POST "+phone.RequestsPath, serveJSON(p.responder, p.approvals.pending))
+	mux.Handle("POST "+phone.AnswersPath, serveJSON(p.responder, p.approvals.answerFromPhone))
+	mux.Handle("POST "+releasePath, serveJSON(p.responder, p.releaser.releaseToOperator))
+	mux.Handle("POST "+remoteLogoutPath, serveJSON(p.responder, p.logouts.logoutForOperator))
+	mux.Handle("POST "+visitsEndedPath, serveJSON(p.responder, p.logouts.endVisits))
+	mux.Handle("POST "+phone.IdentityPath, serveJSON(p.responder, p.approvals.identify))
+	mux.Handle("POST "+portingPath, serveJSON(p.responder, p.porting.portOut))
+	mux.Handle("POST "+statementsPath, serveJSON(p.responder, p.verifier.issueStatements))
+	mux.Handle("POST "+noticesPath, serveJSON(p.responder, p.verifier.listNotices))
+	mux.Handle("POST "+disclosure.Path, serveJSON(p.responder, p.disclosures.discloseSubject))
+	mux.Handle("POST "+referredDisclosurePath, serveJSON(p.responder, p.disclosures.discloseToOperator))
+	mux.HandleFunc("GET /consents/{id}/proof", p.protocol.serveConsentProof)
 	mux.Handle("GET /assets/", pages.Assets())
 	mux.HandleFunc("GET /assets/logo", p.pages.ServeLogo)
-	network := camara.NewHandler(camara.Config{Backend: camaraBackend{p}, Logger: p.cfg.Logger, Now: p.cfg.Now})
+	network := camara.NewHandler(camara.Config{Backend: p.network, Logger: p.cfg.Logger, Now: p.cfg.Now})
 	mux.Handle(camara.NumberVerificationPath, network)
 	mux.Handle(camara.SIMSwapPath, network)
 
 	browser := http.NewServeMux()
-	p.mountSignIn(browser)
-	p.mountAccount(browser)
-	p.mountLink(browser)
-	p.mountOnboarding(browser)
-	p.mountApproval(browser)
-	p.mountPorting(browser)
-	browser.Handle("GET "+logoutPath, p.page(p.logout))
-	browser.Handle("POST "+logoutPath+"/confirm", p.page(p.logout))
+	p.signIn.mount(browser)
+	p.accounts.mount(browser)
+	p.links.mountLink(browser)
+	p.links.mountOnboarding(browser)
+	p.signIn.mountApproval(browser)
+	p.porting.mount(browser)
+	browser.Handle("GET "+logoutPath, p.responder.page(p.logouts.logout))
+	browser.Handle("POST "+logoutPath+"/confirm", p.responder.page(p.logouts.logout))
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(browser))
 	return mux
 }
 
 // Name returns the operator's name as people see it.
-func (p *Provider) Name() string {
-	return cmp.Or(p.cfg.Brand.Name, p.displayName(p.cfg.Ledger.Operator()))
-}
-
-// displayName returns the name under which people see an operator. It comes from the members' vote and not from the
-// operator's brand, so that no operator can pose as another.
-func (p *Provider) displayName(operator string) string {
-	return cmp.Or(p.cfg.Directory.LegalName(operator), operator)
-}
+func (p *Provider) Name() string { return p.cfg.name() }
 
 // ServeWallets adds an issuer's routes, and offers its credentials on the account page. Call it before the first request.
 func (p *Provider) ServeWallets(issuer *credential.Issuer) {
-	p.wallets = issuer
+	p.accounts.wallets = issuer
 	issuer.Mount(p.mux)
 }
 
 // ServeHTTP implements http.Handler.
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A failure leaves the JWKS available. Whatever uses a key needs the database too, and reports the failure.
-	_, _ = p.keyChecks.Do(r.Context(), struct{}{})
+	_ = p.keys.refresh(r.Context())
 	p.handler.ServeHTTP(w, r)
 }
 
 // Run rotates the token keys, publishes them, checks the sites of apps and deletes what has expired, until ctx ends.
 func (p *Provider) Run(ctx context.Context) {
-	defer p.prompts.running.Wait()
-	defer p.prompts.stop()
+	defer p.prompter.stop()
 	var sites sync.WaitGroup // Slow sites must not delay the other work.
 	defer sites.Wait()
 	sites.Go(func() { daemon.Every(ctx, p.cfg.Logger, "check the sites of apps", time.Minute, p.sites.Maintain) })
 	sites.Go(func() {
-		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.recordRotations)
+		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.registrar.recordRotations)
 	})
 	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain provides
 	// both. If it fails, those tasks start too, and report what they lack.
@@ -251,12 +279,12 @@ func (p *Provider) Run(ctx context.Context) {
 		})
 	})
 	sites.Go(func() {
-		defer p.couriers.running.Wait()
+		defer p.notices.wait()
 		<-maintained
-		daemon.Every(ctx, p.cfg.Logger, "send the notices of logouts", 500*time.Millisecond, p.dispatchNotices)
+		daemon.Every(ctx, p.cfg.Logger, "send the notices of logouts", 500*time.Millisecond, p.notices.dispatch)
 	})
 	copiers := map[string]*numbers.Copier{}
-	copyNotices := func(ctx context.Context) error { return p.copyNotices(ctx, copiers) }
+	copyNotices := func(ctx context.Context) error { return p.verifier.copyNotices(ctx, copiers) }
 	sites.Go(func() {
 		<-maintained
 		daemon.Every(ctx, p.cfg.Logger, "copy the notices about ported numbers", time.Minute, copyNotices)
@@ -266,7 +294,7 @@ func (p *Provider) Run(ctx context.Context) {
 		err := p.Maintain(ctx)
 		tried()
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
-			err, swept = errors.Join(p.forgetErasedVisitors(ctx), p.sessions.trim(ctx), p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
+			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.sessions.trim(ctx), p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}
 		return err
 	})
@@ -274,7 +302,7 @@ func (p *Provider) Run(ctx context.Context) {
 
 // Maintain does one round of Run's frequent work.
 func (p *Provider) Maintain(ctx context.Context) error {
-	if err := p.loadKeys(ctx); err != nil {
+	if err := p.keys.load(ctx); err != nil {
 		return fmt.Errorf("rotating the token keys: %w", err)
 	}
 	for _, table := range []string{"oidc_sessions", "oidc_assertions", "oidc_logouts", "disclosure_referrals"} {
@@ -284,8 +312,8 @@ func (p *Provider) Maintain(ctx context.Context) error {
 			return fmt.Errorf("deleting expired logins: %w", err)
 		}
 	}
-	err := p.publishKeys(ctx) // This also reads the operators' names.
-	return cmp.Or(err, p.pages.Rename(p.Name()))
+	err := p.keys.publish(ctx) // This also reads the operators' names.
+	return cmp.Or(err, p.pages.Rename(p.cfg.name()))
 }
 
 // originOf returns the origin of a URL, or "" unless it is https or on the local machine.
@@ -295,48 +323,6 @@ func originOf(u *url.URL) string {
 		return ""
 	}
 	return u.Scheme + "://" + u.Host
-}
-
-// serveJSON turns a function into a handler that takes and returns JSON.
-func serveJSON[In, Out any](p *Provider, do func(context.Context, In) (Out, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		if err := readJSON(r, &in); err != nil {
-			p.reply(w, nil, err)
-			return
-		}
-		out, err := do(r.Context(), in)
-		p.reply(w, out, err)
-	})
-}
-
-func readJSON(r *http.Request, v any) error {
-	if json.NewDecoder(r.Body).Decode(v) != nil {
-		return reason.New(reason.BadRequest, "the body is not the expected JSON of at most %d bytes", maxBody)
-	}
-	return nil
-}
-
-// reply writes a value as JSON, or an error as problem details.
-func (p *Provider) reply(w http.ResponseWriter, v any, err error) {
-	if err != nil {
-		problem.Write(w, p.refusal(err))
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(v) // The client may be gone.
-}
-
-// refusal returns what a client may learn about an error. Unexpected errors go only to the log.
-func (p *Provider) refusal(err error) *reason.Error {
-	if refused, ok := errors.AsType[*reason.Error](err); ok {
-		return refused
-	}
-	if !errors.Is(err, context.Canceled) {
-		p.cfg.Logger.Error("a login request failed", "error", err)
-	}
-	return reason.New(reason.ServiceFailed, "")
 }
 
 // is reports whether err has one of these reason codes.

@@ -74,7 +74,7 @@ func TestCodeFlow(t *testing.T) {
 			has(t, shop.refresh(tokens), "error", "invalid_grant")
 			o.skip(browserLifetime + answerLifetime)
 			expect(t, o.Maintain(t.Context()), reason.Accepted)
-			expect(t, o.forgetErasedVisitors(t.Context()), reason.Accepted)
+			expect(t, o.subjects.forgetErasedVisitors(t.Context()), reason.Accepted)
 			if left := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); len(left) > 0 {
 				t.Errorf("expired sessions remain: %v", left)
 			}
@@ -201,7 +201,7 @@ func TestBadRegistrations(t *testing.T) {
 		{Name: "Shop", RedirectURIs: []string{"com.example.shop:/cb"}, Kind: "native"},
 		{Name: "Shop", RedirectURIs: []string{"javascript:alert(1)"}, Origin: "https://shop.example", Kind: "native"},
 		{Name: "Shop", RedirectURIs: uris, IDTokenAlg: "none"},
-		{Name: "Shop", RedirectURIs: uris, JWKS: &jose.JSONWebKeySet{Keys: o.keys.Load().private}},
+		{Name: "Shop", RedirectURIs: uris, JWKS: &jose.JSONWebKeySet{Keys: o.keys.ring().private}},
 	} {
 		expect(t, errOf(o.RegisterApp(t.Context(), r)), reason.BadApp)
 	}

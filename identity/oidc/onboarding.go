@@ -21,59 +21,45 @@ import (
 // setupPath begins an onboarding without an app. The QR code leads there.
 const setupPath = "/setup"
 
-func (p *Provider) mountOnboarding(mux *http.ServeMux) {
-	if !p.offers(methodLink) {
+func (p *linkPages) mountOnboarding(mux *http.ServeMux) {
+	if !p.prompter.offers(methodLink) {
 		return
 	}
-	mux.Handle("GET "+setupPath, p.page(p.beginSetup))
-	mux.Handle("GET "+setupPath+"/qr.png", p.page(func(w http.ResponseWriter, _ *http.Request) error {
+	mux.Handle("GET "+setupPath, p.responder.page(p.beginSetup))
+	mux.Handle("GET "+setupPath+"/qr.png", p.responder.page(func(w http.ResponseWriter, _ *http.Request) error {
 		return writeQR(w, p.cfg.Issuer+setupPath)
 	}))
-	mux.Handle("GET /login/{id}/setup", p.page(p.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
+	mux.Handle("GET /login/{id}/setup", p.responder.page(p.cookies.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
 		if s.State != stateNew {
-			return p.moveOn(w, r, s)
+			return p.responder.moveOn(w, r, s)
 		}
-		return p.showMethods(w, r, s, http.StatusOK, entry{setup: true, number: cookie(r, hintCookie)})
+		return p.signIn.showMethods(w, r, s, http.StatusOK, entry{setup: true, number: cookie(r, hintCookie)})
 	})))
-	mux.Handle("GET /login/{id}/link", p.page(p.onLink(func(w http.ResponseWriter, r *http.Request, s *session) error {
+	mux.Handle("GET /login/{id}/link", p.responder.page(p.onLink(func(w http.ResponseWriter, r *http.Request, s *session) error {
 		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: r.URL.Path})
 		return nil
 	})))
-	mux.Handle("POST /login/{id}/link/options", p.script(p.onLink(p.beginOnboarding)))
-	mux.Handle("POST /login/{id}/link", p.script(p.onLink(p.finishOnboarding)))
+	mux.Handle("POST /login/{id}/link/options", p.responder.script(p.onLink(p.beginOnboarding)))
+	mux.Handle("POST /login/{id}/link", p.responder.script(p.onLink(p.finishOnboarding)))
 }
 
 // beginSetup starts a login to the account page, and sends the browser to the form that asks for a link.
-func (p *Provider) beginSetup(w http.ResponseWriter, r *http.Request) error {
+func (p *linkPages) beginSetup(w http.ResponseWriter, r *http.Request) error {
 	s := p.sessions.draft(flowAccount, ask{ClientID: accountClient})
-	if err := p.bind(w, r, s); err != nil {
+	if err := p.cookies.bind(w, r, s); err != nil {
 		return err
 	}
 	http.Redirect(w, r, signInPath(s.id)+"/setup", http.StatusSeeOther)
 	return nil
 }
 
-// onboardingToken returns the token of a session's link. It starts with the number, which the database must not have.
-func (p *Provider) onboardingToken(s *session, number string) string {
-	mac := keyedHash(p.targetKey, "onboarding "+s.id+" "+number+" "+s.AskedAt.UTC().Format("20060102150405"))
-	return number[1:] + "-" + mac[:22]
-}
-
-func (p *Provider) onboardingURL(s *session, number string) string {
-	address := p.cfg.Issuer + signInPath(s.id) + "/link"
-	if pass := p.passFor(s, number); pass != "" {
-		address += "?pass=" + pass
-	}
-	return address + "#" + p.onboardingToken(s, number)
-}
-
 // onLink calls a handler with a session whose link is still valid. Any browser may keep the link's pass.
-func (p *Provider) onLink(h func(http.ResponseWriter, *http.Request, *session) error) handler {
+func (p *linkPages) onLink(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if pass := r.URL.Query().Get("pass"); pass != "" && len(pass) <= 20 {
-			p.setCookie(w, p.siteCookie(passCookie), pass, "/", 2*passPeriod)
+			p.cookies.set(w, p.cookies.siteCookie(passCookie), pass, "/", 2*passPeriod)
 		}
-		s, err := p.resume(r)
+		s, err := p.cookies.resume(r)
 		if is(err, reason.WrongBrowser, reason.LoginNotPending) ||
 			err == nil && (s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {
 			err = reason.New(reason.BadOnboardingLink, "")
@@ -86,35 +72,35 @@ func (p *Provider) onLink(h func(http.ResponseWriter, *http.Request, *session) e
 }
 
 // linkHolder reads the script's request, and returns the person who received its token.
-func (p *Provider) linkHolder(r *http.Request, s *session) (who *person.Person, in ceremonyResult, err error) {
+func (p *linkPages) linkHolder(r *http.Request, s *session) (who *person.Person, in ceremonyResult, err error) {
 	if err := readJSON(r, &in); err != nil {
 		return nil, in, err
 	}
 	digits, _, _ := strings.Cut(in.Link, "-")
-	if !matches(digest(p.onboardingToken(s, "+"+digits)), in.Link) {
+	if !matches(digest(p.hasher.onboardingToken(s, "+"+digits)), in.Link) {
 		return nil, in, reason.New(reason.BadOnboardingLink, "")
 	}
 	who, err = p.cfg.Persons.Onboarding(r.Context(), "+"+digits, s.AskedAt)
 	return who, in, err
 }
 
-func (p *Provider) beginOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
+func (p *linkPages) beginOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
 	who, in, err := p.linkHolder(r, s)
 	if err != nil {
 		return err
 	}
-	begun, err := p.linkCeremony(r.Context(), who, in.Link)
-	p.reply(w, begun, err)
+	begun, err := p.passkeys.linkCeremony(r.Context(), who, in.Link)
+	p.responder.reply(w, begun, err)
 	return nil
 }
 
 // finishOnboarding adds the passkey, and continues the login in a new session.
-func (p *Provider) finishOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
+func (p *linkPages) finishOnboarding(w http.ResponseWriter, r *http.Request, s *session) error {
 	who, in, err := p.linkHolder(r, s)
 	if err != nil {
 		return err
 	}
-	passkey, err := p.verifyRegistration(passkeyUser{Person: who}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: who}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
 	if err != nil {
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
@@ -125,9 +111,9 @@ func (p *Provider) finishOnboarding(w http.ResponseWriter, r *http.Request, s *s
 		return err
 	}
 	next := p.sessions.draft(s.Flow, s.Ask)
-	if err := p.bind(w, r, next); err != nil {
+	if err := p.cookies.bind(w, r, next); err != nil {
 		return err
 	}
-	p.reply(w, map[string]string{"next": signInPath(next.id) + "?ready"}, nil)
+	p.responder.reply(w, map[string]string{"next": signInPath(next.id) + "?ready"}, nil)
 	return nil
 }

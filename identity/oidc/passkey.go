@@ -11,28 +11,16 @@ import (
 	"errors"
 	"math/big"
 	"net"
-	"net/http"
 
 	wire "github.com/go-webauthn/webauthn/protocol"
 	"github.com/go-webauthn/webauthn/protocol/webauthncose"
 	"github.com/go-webauthn/webauthn/webauthn"
 
-	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
-
-// newRelyingParty returns nil if the host is an IP address, for which WebAuthn does not work.
-func newRelyingParty(host, origin, name string) (*webauthn.WebAuthn, error) {
-	if net.ParseIP(host) != nil {
-		return nil, nil
-	}
-	return webauthn.New(&webauthn.Config{RPID: host, RPDisplayName: name, RPOrigins: []string{origin},
-		AuthenticatorSelection: wire.AuthenticatorSelection{ResidentKey: wire.ResidentKeyRequirementRequired,
-			RequireResidentKey: wire.ResidentKeyRequired(), UserVerification: wire.VerificationRequired}})
-}
 
 // A passkeyUser is a person as the WebAuthn library sees them.
 type passkeyUser struct {
@@ -72,84 +60,39 @@ type ceremonyResult struct {
 	Link       string          `json:"link"` // the token of a passkey link
 }
 
-// next tells the script where to go.
-func (p *Provider) next(w http.ResponseWriter, s *session) error {
-	path := signInPath(s.id)
-	if s.Flow == flowCIBA {
-		path = answeredPath
-	}
-	p.reply(w, map[string]string{"next": path}, nil)
-	return nil
+// A relyingParty begins and verifies WebAuthn ceremonies. It is nil if the issuer cannot have passkeys.
+type relyingParty struct {
+	cfg *Config
+
+	host    string // the relying party id
+	library *webauthn.WebAuthn
 }
 
-// passkeyRequest returns the request of a session that a passkey may answer.
-func (p *Provider) passkeyRequest(s *session) (*phone.Request, error) {
-	if s.Method != methodPasskey {
-		return nil, reason.New(reason.LoginNotPending, "")
+// newRelyingParty returns nil if the host is an IP address, for which WebAuthn does not work.
+func newRelyingParty(cfg *Config, host string) (*relyingParty, error) {
+	if net.ParseIP(host) != nil {
+		return nil, nil
 	}
-	return p.request(s)
+	library, err := webauthn.New(&webauthn.Config{RPID: host, RPDisplayName: cfg.name(),
+		RPOrigins: []string{cfg.Issuer},
+		AuthenticatorSelection: wire.AuthenticatorSelection{ResidentKey: wire.ResidentKeyRequirementRequired,
+			RequireResidentKey: wire.ResidentKeyRequired(), UserVerification: wire.VerificationRequired}})
+	return &relyingParty{cfg: cfg, host: host, library: library}, err
 }
 
-// beginAssertion returns a challenge that is the hash of the message that a card would sign.
-func (p *Provider) beginAssertion(w http.ResponseWriter, r *http.Request, s *session) error {
-	request, err := p.passkeyRequest(s)
-	if err != nil {
-		return err
-	}
-	var choice struct {
-		Declined []string `json:"declined"`
-	}
-	if err := readJSON(r, &choice); err != nil && r.ContentLength != 0 {
-		return err
-	}
-	consent := request.Consent(choice.Declined)
-	assertion, _, err := p.passkeys.BeginDiscoverableLogin(webauthn.WithChallenge(login.Challenge(request.ApprovalMessage(consent))))
-	if err != nil {
-		return err
-	}
-	if s.Flow == flowAddKey { // The browser must not offer the new passkey itself.
-		who, err := p.cfg.Persons.Get(r.Context(), s.DID)
-		if err != nil {
-			return err
-		}
-		if assertion.Response.AllowedCredentials, err = p.descriptors(r.Context(), who); err != nil {
-			return err
-		}
-	}
-	p.reply(w, ceremony{assertion.Response, consent}, nil)
-	return nil
-}
-
-func (p *Provider) finishAssertion(w http.ResponseWriter, r *http.Request, s *session) error {
-	request, err := p.passkeyRequest(s)
-	if err != nil {
-		return err
-	}
-	var result ceremonyResult
-	if err := readJSON(r, &result); err != nil {
-		return err
-	}
-	who, answer, err := p.verifyAssertion(r.Context(), result.Credential, request.ApprovalMessage(result.State))
-	if err != nil {
-		return err
-	}
-	if s.target != "" && s.target != p.target(who.Phone) {
-		return reason.New(reason.WrongPerson, "")
-	}
-	answer.Consent = result.State
-	if err := p.approve(r.Context(), s, request, who, answer); err != nil && s.State != stateDenied {
-		return err
-	}
-	return p.next(w, s)
+// assertionOptions returns the options with which any passkey signs a message.
+func (rp *relyingParty) assertionOptions(message []byte) (*wire.CredentialAssertion, error) {
+	assertion, _, err := rp.library.BeginDiscoverableLogin(webauthn.WithChallenge(login.Challenge(message)))
+	return assertion, err
 }
 
 // verifyAssertion returns the person whose passkey signed a message, and the key and signature.
-func (p *Provider) verifyAssertion(ctx context.Context, encoded, message []byte) (who *person.Person, a phone.Answer, err error) {
+func (rp *relyingParty) verifyAssertion(ctx context.Context, encoded, message []byte) (who *person.Person, a phone.Answer, err error) {
 	parsed, err := wire.ParseCredentialRequestResponseBytes(encoded)
 	if err != nil {
 		return nil, a, reason.New(reason.BadRequest, "the WebAuthn assertion is malformed")
 	}
-	who, passkey, err := p.cfg.Persons.ByCredential(ctx, parsed.RawID)
+	who, passkey, err := rp.cfg.Persons.ByCredential(ctx, parsed.RawID)
 	if err != nil {
 		return nil, a, err
 	}
@@ -169,7 +112,7 @@ func (p *Provider) verifyAssertion(ctx context.Context, encoded, message []byte)
 	// The credential's id has identified the person. A ported person's passkey was created before their DID was known.
 	parsed.Response.UserHandle = nil
 	user := passkeyUser{who, []webauthn.Credential{stored}}
-	used, err := p.passkeys.ValidateLogin(user, p.ceremonyData(user, base64.RawURLEncoding.EncodeToString(login.Challenge(message))), parsed)
+	used, err := rp.library.ValidateLogin(user, rp.ceremonyData(user, base64.RawURLEncoding.EncodeToString(login.Challenge(message))), parsed)
 	if err != nil {
 		return nil, a, reason.New(reason.BadPersonSignature, "%v", err)
 	}
@@ -178,14 +121,14 @@ func (p *Provider) verifyAssertion(ctx context.Context, encoded, message []byte)
 	}
 	if used.Authenticator.SignCount != stored.Authenticator.SignCount {
 		if encoded, err = json.Marshal(used); err == nil {
-			err = p.cfg.Persons.UpdateCredential(ctx, used.ID, encoded)
+			err = rp.cfg.Persons.UpdateCredential(ctx, used.ID, encoded)
 		}
 	}
 	return who, a, err
 }
 
-func (p *Provider) ceremonyData(user passkeyUser, challenge string) webauthn.SessionData {
-	return webauthn.SessionData{Challenge: challenge, RelyingPartyID: p.host, UserID: user.WebAuthnID(),
+func (rp *relyingParty) ceremonyData(user passkeyUser, challenge string) webauthn.SessionData {
+	return webauthn.SessionData{Challenge: challenge, RelyingPartyID: rp.host, UserID: user.WebAuthnID(),
 		UserVerification: wire.VerificationRequired, CredParams: passkeyAlgorithms()}
 }
 
@@ -197,8 +140,10 @@ func passkeyAlgorithms() (list []wire.CredentialParameter) {
 	return list
 }
 
-func (p *Provider) descriptors(ctx context.Context, who *person.Person) (list []wire.CredentialDescriptor, err error) {
-	passkeys, err := p.cfg.Persons.Passkeys(ctx, who)
+func (rp *relyingParty) descriptors(
+	ctx context.Context, who *person.Person,
+) (list []wire.CredentialDescriptor, err error) {
+	passkeys, err := rp.cfg.Persons.Passkeys(ctx, who)
 	for _, k := range passkeys {
 		list = append(list, wire.CredentialDescriptor{Type: wire.PublicKeyCredentialType, CredentialID: k.CredentialID})
 	}
@@ -206,79 +151,32 @@ func (p *Provider) descriptors(ctx context.Context, who *person.Person) (list []
 }
 
 // creationOptions returns the options for a person's next passkey, with a random challenge.
-func (p *Provider) creationOptions(ctx context.Context, who *person.Person) (*wire.PublicKeyCredentialCreationOptions, error) {
-	existing, err := p.descriptors(ctx, who)
+func (rp *relyingParty) creationOptions(ctx context.Context, who *person.Person) (*wire.PublicKeyCredentialCreationOptions, error) {
+	existing, err := rp.descriptors(ctx, who)
 	if err != nil {
 		return nil, err
 	}
-	creation, _, err := p.passkeys.BeginRegistration(passkeyUser{Person: who},
+	creation, _, err := rp.library.BeginRegistration(passkeyUser{Person: who},
 		webauthn.WithExclusions(existing), webauthn.WithCredentialParameters(passkeyAlgorithms()))
 	if err != nil {
 		return nil, err
 	}
-	creation.Response.RelyingParty.Name = p.Name() // It may not have been known at the start.
+	creation.Response.RelyingParty.Name = rp.cfg.name() // It may not have been known at the start.
 	return &creation.Response, nil
 }
 
-func (p *Provider) beginRegistration(w http.ResponseWriter, r *http.Request, a *account) error {
-	if p.passkeys == nil || len(a.person.Keys) == login.MaxKeys {
-		return reason.New(reason.PersonKeyLimit, "")
-	}
-	options, err := p.creationOptions(r.Context(), a.person)
-	if err != nil {
-		return err
-	}
-	a.session.Challenge = options.Challenge.String()
-	if err := p.sessions.save(r.Context(), a.session); err != nil {
-		return err
-	}
-	p.reply(w, ceremony{Options: options}, nil)
-	return nil
-}
-
-// finishRegistration checks a new passkey and asks the person to endorse it with a key that they have already.
-func (p *Provider) finishRegistration(w http.ResponseWriter, r *http.Request, a *account) error {
-	var result ceremonyResult
-	if err := readJSON(r, &result); err != nil {
-		return err
-	}
-	challenge := a.session.Challenge
-	if challenge == "" {
-		return reason.New(reason.LoginNotPending, "")
-	}
-	a.session.Challenge = ""
-	if err := p.sessions.save(r.Context(), a.session); err != nil {
-		return err
-	}
-	passkey, err := p.verifyRegistration(passkeyUser{Person: a.person}, challenge, result.Credential)
-	if err != nil {
-		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
-	}
-	s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient})
-	s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: *passkey, Version: a.person.Version}
-	method := methodPhone
-	if a.key.Kind == login.Passkey {
-		method = methodPasskey
-	}
-	if err := p.bind(w, r, s); err != nil {
-		return err
-	}
-	if err := p.askPerson(r.Context(), s, method, a.person.Phone, nil); err != nil {
-		return err
-	}
-	return p.next(w, s)
-}
-
-func (p *Provider) verifyRegistration(user passkeyUser, challenge string, encoded []byte) (*person.Passkey, error) {
+func (rp *relyingParty) verifyRegistration(
+	user passkeyUser, challenge string, encoded []byte,
+) (*person.Passkey, error) {
 	parsed, err := wire.ParseCredentialCreationResponseBytes(encoded)
 	if err != nil {
 		return nil, err
 	}
-	credential, err := p.passkeys.CreateCredential(user, p.ceremonyData(user, challenge), parsed)
+	credential, err := rp.library.CreateCredential(user, rp.ceremonyData(user, challenge), parsed)
 	if err != nil {
 		return nil, err
 	}
-	passkey := &person.Passkey{Key: login.Key{Kind: login.Passkey, RPID: p.host}, CredentialID: credential.ID}
+	passkey := &person.Passkey{Key: login.Key{Kind: login.Passkey, RPID: rp.host}, CredentialID: credential.ID}
 	if passkey.Key.SPKI, err = spkiOf(credential.PublicKey); err != nil {
 		return nil, err
 	}
@@ -313,16 +211,12 @@ func spkiOf(cose []byte) ([]byte, error) {
 	return x509.MarshalPKIXPublicKey(public)
 }
 
-// addPasskey adds the passkey of a session that the person has endorsed.
-func (p *Provider) addPasskey(ctx context.Context, s *session, who *person.Person, e login.Endorsement) error {
-	if who.DID != s.DID {
-		return reason.New(reason.WrongPerson, "")
+// linkCeremony begins the creation of a passkey by the holder of a link.
+func (rp *relyingParty) linkCeremony(ctx context.Context, who *person.Person, token string) (*ceremony, error) {
+	options, err := rp.creationOptions(ctx, who)
+	if err != nil {
+		return nil, err
 	}
-	if s.Ask.Operator != "" {
-		s.NewKey.Endorsement = &e
-		return nil
-	}
-	ctx = audittrail.WithActor(ctx, "person:"+s.DID)
-	_, err := p.cfg.Persons.AddKey(ctx, s.DID, person.NewKey{Passkey: &s.NewKey.Passkey, Endorsement: &e})
-	return err
+	options.Challenge = linkChallenge(token)
+	return &ceremony{Options: options}, nil
 }

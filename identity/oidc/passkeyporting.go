@@ -51,76 +51,56 @@ func decodeJSON(text string, v any) bool {
 	return err == nil && json.Unmarshal(data, v) == nil
 }
 
-// stamp adds a MAC to a move in the form of encodeJSON. The kind is the name of its cookie.
-func (p *Provider) stamp(kind, content string) string {
-	return content + "." + keyedHash(p.keys.Load().cookie, kind+"/"+content)
-}
-
-// moveIn returns the move in a result of stamp, or reason.PortingOutdated.
-func (p *Provider) moveIn(kind, token string) (m move, err error) {
-	content, _, _ := strings.Cut(token, ".")
-	if !matches(digest(p.stamp(kind, content)), token) || !decodeJSON(content, &m) || !p.cfg.Now().Before(m.Expires) {
-		return move{}, reason.New(reason.PortingOutdated, "the link is wrong or has expired")
-	}
-	return m, nil
-}
-
-// NewPortingLink returns the link with which the holder of a number moves here from another operator. The caller must
-// have checked that the recipient is that person. The number's earlier link stops working.
-func (p *Provider) NewPortingLink(ctx context.Context, number, from string) (*PasskeyLink, error) {
+// newLink implements Provider.NewPortingLink.
+func (p *porting) newLink(ctx context.Context, number, from string) (*PasskeyLink, error) {
 	if p.passkeys == nil || !phonePattern.MatchString(number) {
 		return nil, reason.New(reason.BadRequest, "the link needs a number in E.164 form, and an issuer with a host name")
 	}
-	_, err := p.other(from)
+	_, err := p.peers.other(from)
 	if err := cmp.Or(err, p.checkDestination(p.cfg.Ledger.Operator())); err != nil {
 		return nil, err
 	}
 	m := move{Operator: from, Phone: number, Expires: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Millisecond)}
 	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2)
 		ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
-		p.portingLinkID(number), m.Expires.UnixMilli())
-	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.stamp(arrivalCookie, encodeJSON(m)), Expires: m.Expires}, store.Wrap("storing the porting link", err)
+		p.hasher.portingLinkID(number), m.Expires.UnixMilli())
+	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.cookies.stamp(arrivalCookie, encodeJSON(m)), Expires: m.Expires}, store.Wrap("storing the porting link", err)
 }
 
-// RevokePortingLink ends a number's link and any move that has begun with it.
-func (p *Provider) RevokePortingLink(ctx context.Context, number string) error {
-	if found, err := p.writer.Exec(ctx, `DELETE FROM oidc_assertions WHERE id = $1`, p.portingLinkID(number)); found || err != nil {
+// revokeLink implements Provider.RevokePortingLink.
+func (p *porting) revokeLink(ctx context.Context, number string) error {
+	if found, err := p.writer.Exec(ctx, `DELETE FROM oidc_assertions WHERE id = $1`, p.hasher.portingLinkID(number)); found || err != nil {
 		return store.Wrap("revoking the porting link", err)
 	}
 	return reason.New(reason.NotFound, "the number has no porting link")
 }
 
-// portingLinkID names the row that has the expiry of a number's newest link.
-func (p *Provider) portingLinkID(number string) []byte {
-	return digest(p.target("porting link " + number))
-}
-
 // arrivalIn returns the move in a porting link, unless a newer link has replaced it.
-func (p *Provider) arrivalIn(ctx context.Context, link string) (move, error) {
-	m, err := p.moveIn(arrivalCookie, link)
+func (p *porting) arrivalIn(ctx context.Context, link string) (move, error) {
+	m, err := p.cookies.moveIn(arrivalCookie, link)
 	if err != nil {
 		return m, err
 	}
 	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
-		p.portingLinkID(m.Phone), m.Expires.UnixMilli()), new(int))
+		p.hasher.portingLinkID(m.Phone), m.Expires.UnixMilli()), new(int))
 	if err == nil && !newest {
 		err = reason.New(reason.PortingOutdated, "the link was revoked, or a newer one has replaced it")
 	}
 	return m, err
 }
 
-func (p *Provider) mountPorting(mux *http.ServeMux) {
+func (p *porting) mount(mux *http.ServeMux) {
 	if p.passkeys == nil {
 		return
 	}
 	mux.HandleFunc("GET "+portInPath, func(w http.ResponseWriter, r *http.Request) {
 		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: portInPath, Porting: true})
 	})
-	mux.Handle("POST "+portInPath+"/options", serveJSON(p, p.beginArrival))
-	mux.Handle("POST "+portInPath, p.script(p.registerArrival))
-	mux.Handle("GET "+portOutPath, p.page(p.receiveMove))
-	mux.Handle("POST "+portOutPath, p.page(p.confirmMove))
-	mux.Handle("GET "+portInPath+"/return", p.page(p.finishArrival))
+	mux.Handle("POST "+portInPath+"/options", serveJSON(p.responder, p.beginArrival))
+	mux.Handle("POST "+portInPath, p.responder.script(p.registerArrival))
+	mux.Handle("GET "+portOutPath, p.responder.page(p.receiveMove))
+	mux.Handle("POST "+portOutPath, p.responder.page(p.confirmMove))
+	mux.Handle("GET "+portInPath+"/return", p.responder.page(p.finishArrival))
 }
 
 // newcomer stands in for the person, whose DID the new operator does not know yet.
@@ -128,16 +108,16 @@ func (m move) newcomer() *person.Person {
 	return &person.Person{DID: encodeJSON(m), Record: person.Record{Phone: m.Phone}}
 }
 
-func (p *Provider) beginArrival(ctx context.Context, in ceremonyResult) (*ceremony, error) {
+func (p *porting) beginArrival(ctx context.Context, in ceremonyResult) (*ceremony, error) {
 	m, err := p.arrivalIn(ctx, in.Link)
 	if err != nil {
 		return nil, err
 	}
-	return p.linkCeremony(ctx, m.newcomer(), in.Link)
+	return p.passkeys.linkCeremony(ctx, m.newcomer(), in.Link)
 }
 
 // registerArrival keeps the new passkey for this browser, and sends the browser to the old operator.
-func (p *Provider) registerArrival(w http.ResponseWriter, r *http.Request) error {
+func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error {
 	var in ceremonyResult
 	if err := readJSON(r, &in); err != nil {
 		return err
@@ -146,11 +126,11 @@ func (p *Provider) registerArrival(w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
-	old, err := p.other(m.Operator)
+	old, err := p.peers.other(m.Operator)
 	if err := cmp.Or(err, p.sessions.countApproval(m.Phone)); err != nil {
 		return err
 	}
-	passkey, err := p.verifyRegistration(passkeyUser{Person: m.newcomer()}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
 	if err != nil {
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
@@ -158,19 +138,19 @@ func (p *Provider) registerArrival(w http.ResponseWriter, r *http.Request) error
 	secret, hash := s.newToken()
 	s.Secret, s.NewKey = hash, &pendingKey{Passkey: *passkey}
 	s.advance(stateIssued, p.cfg.Now().Add(moveLifetime))
-	sealed, err := p.seal(typeMove, old.Name, passkey.Key)
+	sealed, err := p.peers.seal(typeMove, old.Name, passkey.Key)
 	if err := cmp.Or(err, p.sessions.save(r.Context(), s)); err != nil {
 		return err
 	}
-	p.setCookie(w, p.siteCookie(arrivalCookie), secret+"~"+in.Link, "/", moveLifetime)
-	p.reply(w, map[string]string{"next": old.Issuer + portOutPath + "?request=" + sealed + "&lang=" + p.pages.Language(r)}, nil)
+	p.cookies.set(w, p.cookies.siteCookie(arrivalCookie), secret+"~"+in.Link, "/", moveLifetime)
+	p.responder.reply(w, map[string]string{"next": old.Issuer + portOutPath + "?request=" + sealed + "&lang=" + p.pages.Language(r)}, nil)
 	return nil
 }
 
 // receiveMove remembers another operator's request. The account page shows it once the person has signed in.
-func (p *Provider) receiveMove(w http.ResponseWriter, r *http.Request) error {
+func (p *porting) receiveMove(w http.ResponseWriter, r *http.Request) error {
 	var key login.Key
-	to, err := p.open(typeMove, r.FormValue("request"), &key)
+	to, err := p.peers.open(typeMove, r.FormValue("request"), &key)
 	if err := cmp.Or(err, key.Check()); err != nil {
 		return err
 	}
@@ -178,39 +158,40 @@ func (p *Provider) receiveMove(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	m := move{Operator: to.Name, Key: &key, Expires: p.cfg.Now().Add(moveLifetime)}
-	p.setCookie(w, p.siteCookie(departureCookie), p.stamp(departureCookie, encodeJSON(m)), "/", moveLifetime)
+	token := p.cookies.stamp(departureCookie, encodeJSON(m))
+	p.cookies.set(w, p.cookies.siteCookie(departureCookie), token, "/", moveLifetime)
 	http.Redirect(w, r, accountPath+"?lang="+p.pages.Language(r), http.StatusSeeOther)
 	return nil
 }
 
 // confirmMove asks the person to endorse the new passkey, or drops the move. The form repeats the move that it showed,
 // because another tab may have replaced the cookie.
-func (p *Provider) confirmMove(w http.ResponseWriter, r *http.Request) error {
-	p.setCookie(w, p.siteCookie(departureCookie), "", "/", -time.Second)
-	m, err := p.moveIn(departureCookie, r.PostFormValue("move"))
+func (p *porting) confirmMove(w http.ResponseWriter, r *http.Request) error {
+	p.cookies.set(w, p.cookies.siteCookie(departureCookie), "", "/", -time.Second)
+	m, err := p.cookies.moveIn(departureCookie, r.PostFormValue("move"))
 	if err != nil {
 		http.Redirect(w, r, accountPath, http.StatusSeeOther)
 		return nil
 	}
-	return p.managing(func(w http.ResponseWriter, r *http.Request, a *account) error {
+	return p.accounts.managing(func(w http.ResponseWriter, r *http.Request, a *account) error {
 		s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient, Operator: m.Operator})
 		s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: person.Passkey{Key: *m.Key}, Version: a.person.Version}
-		if err := p.askPerson(r.Context(), s, methodPasskey, "", nil); err != nil {
+		if err := p.prompter.askPerson(r.Context(), s, methodPasskey, "", nil); err != nil {
 			return err
 		}
-		return p.begin(w, r, s, "")
+		return p.cookies.begin(w, r, s, "")
 	})(w, r)
 }
 
 // permit returns the old operator's MAC of a request. A passkey's endorsement names neither an operator nor a time.
-func (p *Provider) permit(r *person.Porting) string {
-	return keyedHash(p.keys.Load().cookie, string(r.Message()))
+func (p *porting) permit(r *person.Porting) string {
+	return keyedHash(p.keys.ring().cookie, string(r.Message()))
 }
 
 // sendToNewOperator returns the browser to the new operator with the request, but without the number and the new key.
-func (p *Provider) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *session) error {
+func (p *porting) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *session) error {
 	who, err1 := p.cfg.Persons.Get(r.Context(), s.DID)
-	to, err2 := p.other(s.Ask.Operator)
+	to, err2 := p.peers.other(s.Ask.Operator)
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
@@ -224,8 +205,8 @@ func (p *Provider) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *
 }
 
 // finishArrival takes the person over, with the link's number and the passkey that this browser has registered.
-func (p *Provider) finishArrival(w http.ResponseWriter, r *http.Request) error {
-	secret, link, _ := strings.Cut(cookie(r, p.siteCookie(arrivalCookie)), "~")
+func (p *porting) finishArrival(w http.ResponseWriter, r *http.Request) error {
+	secret, link, _ := strings.Cut(cookie(r, p.cookies.siteCookie(arrivalCookie)), "~")
 	s, err := p.sessions.bySecret(r.Context(), flowPortIn, secret)
 	if err != nil {
 		return err
@@ -236,7 +217,7 @@ func (p *Provider) finishArrival(w http.ResponseWriter, r *http.Request) error {
 		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
 	}
 	request.Phone, request.NewCard, request.NewPasskey, request.Registered = m.Phone, nil, &s.NewKey.Passkey.Key, &s.NewKey.Passkey
-	if _, err := p.PortIn(audittrail.WithActor(r.Context(), "porting-link"), &request); err != nil {
+	if _, err := p.portIn(audittrail.WithActor(r.Context(), "porting-link"), &request); err != nil {
 		return err
 	}
 	p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "ported", Next: accountPath})

@@ -6,8 +6,9 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/numbers"
-	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -25,27 +26,36 @@ type handover struct {
 	Record []byte `json:"record"`
 }
 
-// identify tells a phone what it needs to write a porting request.
-func (p *Provider) identify(ctx context.Context, q phone.Query) (*phone.Identity, error) {
-	who, err := p.cardholder(ctx, q, q.IdentityMessage(p.cfg.Issuer))
-	if err != nil {
-		return nil, err
-	}
-	return &phone.Identity{DID: who.DID, Version: who.Version, Phone: who.Phone, Operator: p.cfg.Ledger.Operator()}, nil
+// porting moves a subscriber to or from another operator.
+type porting struct {
+	cfg       *Config
+	writer    *store.Writer
+	pages     *pages.Renderer
+	numbers   *numbers.Service
+	sessions  *sessions
+	hasher    *hasher
+	keys      *tokenKeys
+	peers     *peers
+	passkeys  *relyingParty
+	cookies   *cookies
+	responder *responder
+	audit     *releaseLog
+	verifier  *numberVerifier
+	prompter  *prompter
+	accounts  *accountPages
 }
 
 // checkDestination returns reason.NumberNotHeld unless people can port to an operator.
-func (p *Provider) checkDestination(operator string) error {
+func (p *porting) checkDestination(operator string) error {
 	if holds, err := p.numbers.HoldsRange(operator); holds || err != nil {
 		return err
 	}
 	return reason.New(reason.NumberNotHeld, "%s holds no number range, so nobody can port to it", operator)
 }
 
-// PortIn takes over another operator's subscriber, who has signed the request. See person.Service.PortIn. It returns
-// the old operator's refusal as it is, and reason.HomeUnavailable if that operator does not answer.
-func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Person, error) {
-	if _, err := p.keyChecks.Do(ctx, struct{}{}); err != nil {
+// portIn implements Provider.PortIn.
+func (p *porting) portIn(ctx context.Context, r *person.Porting) (*person.Person, error) {
+	if err := p.keys.refresh(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.checkDestination(p.cfg.Ledger.Operator()); err != nil {
@@ -54,7 +64,7 @@ func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Perso
 	arrival := numbers.Request{Number: r.Phone, DID: r.DID}
 	who, err := p.cfg.Persons.PortIn(ctx, r, p.cfg.TrustEmailFrom, func(operator string) ([]byte, error) {
 		var answer handover
-		err := p.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
+		err := p.peers.askHome(ctx, operator, question{portingPath, typePorting, typeHandover}, r, &answer,
 			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,
 			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch,
 			reason.NumberNotHeld)
@@ -63,16 +73,16 @@ func (p *Provider) PortIn(ctx context.Context, r *person.Porting) (*person.Perso
 	if err != nil {
 		return nil, err
 	}
-	if result, err := p.numbers.Obtain(ctx, p.askForStatements, arrival); err != nil || result.Refused > 0 {
+	if result, err := p.numbers.Obtain(ctx, p.verifier.askForStatements, arrival); err != nil || result.Refused > 0 {
 		p.cfg.Logger.Warn("a ported number is unverified until its range's holder issues a statement", "did", who.DID, "error", err)
 	}
 	return who, nil
 }
 
 // portOut answers the new operator's porting request.
-func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err error) {
+func (p *porting) portOut(ctx context.Context, in envelope) (out envelope, err error) {
 	var r person.Porting
-	from, err := p.open(typePorting, in.JWT, &r)
+	from, err := p.peers.open(typePorting, in.JWT, &r)
 	if err != nil {
 		return out, err
 	}
@@ -87,11 +97,11 @@ func (p *Provider) portOut(ctx context.Context, in envelope) (out envelope, err 
 	}
 	record, err := p.cfg.Persons.PortOut(ctx, &r)
 	if err == nil {
-		err = p.recordRelease(ctx, "operator:"+from.Name, r.DID, "via=porting")
+		err = p.audit.recordRelease(ctx, "operator:"+from.Name, r.DID, "via=porting")
 	}
 	if err != nil {
 		return out, err
 	}
-	out.JWT, err = p.seal(typeHandover, from.Name, handover{record})
+	out.JWT, err = p.peers.seal(typeHandover, from.Name, handover{record})
 	return out, err
 }

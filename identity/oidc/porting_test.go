@@ -97,11 +97,11 @@ func TestOldOperatorNoLongerSpeaksForAPerson(t *testing.T) {
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	alice, shop := one.enrol(aliceNumber, "Alice"), three.register(Registration{})
 	tokens := shop.signInVia(one, alice)
-	stale := testkit.Must(three.releaseFromHome(t.Context(), testkit.Must(three.sessions.named(t.Context(), tokens.text("refresh_token"))), false))
-	liar := &Provider{keyChecks: one.keyChecks, handler: serveJSON(one.Provider, func(_ context.Context, in envelope) (envelope, error) {
+	stale := testkit.Must(three.releaser.releaseFromHome(t.Context(), testkit.Must(three.sessions.named(t.Context(), tokens.text("refresh_token"))), false))
+	liar := &Provider{keys: one.keys, handler: serveJSON(one.responder, func(_ context.Context, in envelope) (envelope, error) {
 		var q inquiry
-		testkit.Must(one.open(typeInquiry, in.JWT, &q))
-		return envelope{testkit.Must(one.seal(typeRelease, "op-three", releaseResponse{q.Challenge, stale}))}, nil
+		testkit.Must(one.peers.open(typeInquiry, in.JWT, &q))
+		return envelope{testkit.Must(one.peers.seal(typeRelease, "op-three", releaseResponse{q.Challenge, stale}))}, nil
 	})}
 	request := alice.porting(two, nil)
 	one.current.Store(liar)
@@ -140,8 +140,8 @@ func TestPortingWithoutThePerson(t *testing.T) {
 	refused("an altered operator", three, altered(func(r *person.Porting) { r.To = "op-three" }), reason.PortingNotSigned)
 	refused("another operator", three, alice.porting(two, nil), reason.PortingElsewhere)
 	refused("expires", two, alice.porting(two, func(r *person.Porting) { r.Expires = w.now().Unix() }), reason.PortingOutdated)
-	intercepted := envelope{testkit.Must(three.seal(typePorting, "op-one", alice.porting(two, nil)))}
-	expect(t, errOf(one.portOut(ctx, intercepted)), reason.PortingElsewhere)
+	intercepted := envelope{testkit.Must(three.peers.seal(typePorting, "op-one", alice.porting(two, nil)))}
+	expect(t, errOf(one.porting.portOut(ctx, intercepted)), reason.PortingElsewhere)
 
 	// The new operator does not rely on the old one's check.
 	var record []byte

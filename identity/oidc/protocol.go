@@ -16,9 +16,13 @@ import (
 	"github.com/luikyv/go-oidc/pkg/goidc"
 	"github.com/luikyv/go-oidc/pkg/provider"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/camara"
+	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 const (
@@ -37,7 +41,22 @@ const (
 
 // protocol serves the endpoints that apps use. It adapts the provider to the library.
 type protocol struct {
-	*Provider
+	cfg       *Config
+	writer    *store.Writer
+	web       *http.Client
+	pages     *pages.Renderer
+	sessions  *sessions
+	hasher    *hasher
+	keys      *tokenKeys
+	clients   *clients
+	responder *responder
+	audit     *releaseLog
+	admission *admission
+	releaser  *releaser
+	approvals *approvals
+	prompter  *prompter
+	signOn    *signOn
+
 	library   http.Handler
 	scopes    string // the ids of all scopes
 	discovery []byte
@@ -83,8 +102,8 @@ type exchangeKey struct{}
 
 func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
 
-func newProtocol(p *Provider) (*protocol, error) {
-	pr := &protocol{Provider: p}
+// configure sets the library up. It must run before the first request.
+func (pr *protocol) configure() error {
 	scopes := []goidc.Scope{goidc.ScopeOpenID, goidc.NewScope(scopeOffline)}
 	claims := []string{"sub", "sid", "acr", "auth_time", "key_changed_at", "consent", "home_operator"}
 	for _, c := range choices {
@@ -101,17 +120,17 @@ func newProtocol(p *Provider) (*protocol, error) {
 		pr.scopes += " " + s.ID
 	}
 	keys := func(context.Context) (goidc.JSONWebKeySet, error) {
-		return goidc.JSONWebKeySet{Keys: p.keys.Load().private}, nil
+		return goidc.JSONWebKeySet{Keys: pr.keys.ring().private}, nil
 	}
-	library, err := provider.New(provider.Config{Issuer: p.cfg.Issuer, Manager: pr, JWKS: keys,
+	library, err := provider.New(provider.Config{Issuer: pr.cfg.Issuer, Manager: pr, JWKS: keys,
 		IDTokenAlgs: []goidc.SignatureAlgorithm{goidc.SigAlgRS256, goidc.SigAlgES256}},
 		slices.Concat(pr.grantOptions(), pr.clientOptions(), pr.tokenOptions(),
 			[]provider.Option{provider.WithScopes(scopes...), provider.WithOpenIDScopeRequired(), provider.WithClaims(claims...)})...)
 	if err != nil {
-		return nil, fmt.Errorf("configuring OpenID Connect: %w", err)
+		return fmt.Errorf("configuring OpenID Connect: %w", err)
 	}
 	pr.library = library.Handler()
-	return pr, pr.describe()
+	return pr.describe()
 }
 
 func (pr *protocol) grantOptions() []provider.Option {
@@ -223,7 +242,9 @@ func specialScope(id string) bool {
 }
 
 func (pr *protocol) mount(mux *http.ServeMux) {
-	mux.Handle(discoveryPath, anyOrigin(func(w http.ResponseWriter, _ *http.Request) { pr.reply(w, json.RawMessage(pr.discovery), nil) }))
+	mux.Handle(discoveryPath, anyOrigin(func(w http.ResponseWriter, _ *http.Request) {
+		pr.responder.reply(w, json.RawMessage(pr.discovery), nil)
+	}))
 	for _, path := range []string{"/jwks", tokenPath, "/revoke", userinfoPath} {
 		mux.Handle(path, anyOrigin(pr.serve))
 	}
@@ -295,4 +316,18 @@ func (pr *protocol) prepare(x *exchange) {
 	case grant != goidc.GrantClientCredentials:
 		form.Del("scope")
 	}
+}
+
+// serveConsentProof returns the evidence that an app passes to login.CheckConsent. The ledger shows it to anyone.
+func (pr *protocol) serveConsentProof(w http.ResponseWriter, r *http.Request) {
+	id := r.PathValue("id")
+	if !login.ValidID(id) {
+		pr.responder.reply(w, nil, reason.New(reason.ConsentNotCurrent, "the id is malformed"))
+		return
+	}
+	evidence, err := consent.Prove(r.Context(), pr.cfg.Ledger, id)
+	if is(err, reason.NotFound) && pr.cfg.Ledger.Refresh(r.Context()) == nil { // Another operator may have just written it.
+		evidence, err = consent.Prove(r.Context(), pr.cfg.Ledger, id)
+	}
+	pr.responder.reply(w, evidence, err)
 }

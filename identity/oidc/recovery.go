@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -18,7 +19,7 @@ import (
 const shownSignIns = 10
 
 // signInsOf returns a person's recent sign-ins from the audit trail, including those that they refused.
-func (p *Provider) signInsOf(ctx context.Context, did string) (list []pages.SignInRecord, err error) {
+func (p *accountPages) signInsOf(ctx context.Context, did string) (list []pages.SignInRecord, err error) {
 	records, err := p.cfg.Trail.Logins(ctx, "person:"+did, shownSignIns)
 	for _, r := range records {
 		entry := pages.SignInRecord{Time: r.Time, Refused: r.Result != audittrail.OK}
@@ -39,7 +40,7 @@ func (p *Provider) signInsOf(ctx context.Context, did string) (list []pages.Sign
 }
 
 // showLost explains what to do about a lost phone. It needs no login, because the person may have no key left.
-func (p *Provider) showLost(w http.ResponseWriter, r *http.Request) error {
+func (p *accountPages) showLost(w http.ResponseWriter, r *http.Request) error {
 	var page pages.Lost
 	switch a, err := p.account(r); {
 	case err == nil:
@@ -53,7 +54,7 @@ func (p *Provider) showLost(w http.ResponseWriter, r *http.Request) error {
 
 // reportLost removes the chosen keys, ends all of the person's logins but this visit, and revokes their credentials. A
 // step that fails does not keep the others from running.
-func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) error {
+func (p *accountPages) reportLost(ctx context.Context, r *http.Request, a *account) error {
 	did := a.person.DID
 	failures := []error{r.ParseForm()}
 	for _, id := range r.PostForm["key"] {
@@ -81,7 +82,7 @@ func (p *Provider) reportLost(ctx context.Context, r *http.Request, a *account) 
 
 // outranks reports whether a session is a visit to the account page with a stronger key than that of a. Such a visit
 // stays, or a thief could keep signing the person out until the cooling-off period is over.
-func (p *Provider) outranks(s *session, a *account) bool {
+func (p *accountPages) outranks(s *session, a *account) bool {
 	if s.Flow != flowAccount || s.Local == nil || p.sessions.expired(s) {
 		return false
 	}
@@ -89,7 +90,7 @@ func (p *Provider) outranks(s *session, a *account) bool {
 	return key != nil && !key.CoolingOff(now) && (a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
 }
 
-func (p *Provider) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {
+func (p *accountPages) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {
 	if p.wallets != nil {
 		_, err = p.wallets.Revoke(ctx, a.person.DID)
 	}
@@ -97,4 +98,28 @@ func (p *Provider) revokeCredentials(ctx context.Context, _ *http.Request, a *ac
 		return nil
 	}
 	return err
+}
+
+// endRemotely signs a browser out from the account page, given all of the person's sessions.
+//
+// The visit a and the visits that outrank it stay. Their browser keeps its session, but that session signs nobody in
+// any more and loses its logins.
+func (p *accountPages) endRemotely(ctx context.Context, b *session, all []*session, a *account, detail string) error {
+	stays := func(s *session) bool { return s.Browser == b.id && (s.id == a.session.id || p.outranks(s, a)) }
+	if !slices.ContainsFunc(all, stays) {
+		return p.browsers.end(ctx, b, detail)
+	}
+	p.browsers.announceLogout(b, detail)
+	b.Deadline = p.cfg.Now()
+	if err := p.sessions.save(ctx, b); err != nil {
+		return err
+	}
+	for _, s := range all {
+		if s.Browser == b.id && !stays(s) && !slices.Contains(s.Scopes, scopeOffline) {
+			if err := p.sessions.delete(ctx, s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

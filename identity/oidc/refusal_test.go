@@ -78,7 +78,7 @@ func TestAnotherPersonsCard(t *testing.T) {
 	expect(t, bob.Send(t.Context(), answer), reason.BadPersonSignature)
 	query := phone.Query{KeyID: aliceKey, Time: o.now().Unix()}
 	query.Signature = testkit.Must(login.Sign(bob.card, query.Message(o.cfg.Issuer)))
-	expect(t, errOf(o.pending(t.Context(), query)), reason.UnknownPerson)
+	expect(t, errOf(o.approvals.pending(t.Context(), query)), reason.UnknownPerson)
 	has(t, shop.poll(started), "error", "authorization_pending")
 }
 

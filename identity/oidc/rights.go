@@ -55,28 +55,35 @@ func (c *releaseCounts) add(e audittrail.Event, n int, now time.Time) int {
 	return c.recorded[e]
 }
 
+// A releaseLog records in the audit trail who gets a person's data.
+type releaseLog struct {
+	cfg *Config
+
+	counts releaseCounts
+}
+
 // recordRelease records that a recipient is about to get a person's data. The caller must release nothing if it fails.
 // The record of a login covers its first tokens, so that a login needs no further commit.
-func (p *Provider) recordRelease(ctx context.Context, recipient, did, detail string) error {
+func (l *releaseLog) recordRelease(ctx context.Context, recipient, did, detail string) error {
 	e := audittrail.Event{Actor: recipient, Action: "person.release", Target: "person:" + did, Detail: detail}
 	record := e
-	switch n := p.releases.add(e, 0, p.cfg.Now()); {
+	switch n := l.counts.add(e, 0, l.cfg.Now()); {
 	case n >= maxRepeats:
 		return nil
 	case n == maxRepeats-1:
 		record.Detail += " repeats=omitted"
 	}
-	if err := p.cfg.Trail.Write(ctx, record); err != nil {
+	if err := l.cfg.Trail.Write(ctx, record); err != nil {
 		return err
 	}
-	p.releases.add(e, 1, p.cfg.Now())
+	l.counts.add(e, 1, l.cfg.Now())
 	return nil
 }
 
 // recordClaims is recordRelease for the claims of a login. It records nothing if there are none.
-func (p *Provider) recordClaims(ctx context.Context, recipient, via string, r *release) error {
+func (l *releaseLog) recordClaims(ctx context.Context, recipient, via string, r *release) error {
 	if len(r.Claims) == 0 {
 		return nil
 	}
-	return p.recordRelease(ctx, recipient, r.DID, "via="+via+claimsDetail(r.Claims))
+	return l.recordRelease(ctx, recipient, r.DID, "via="+via+claimsDetail(r.Claims))
 }

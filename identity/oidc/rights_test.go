@@ -71,7 +71,7 @@ func TestEveryReleaseIsRecorded(t *testing.T) {
 	consented := bank.signIn(alice, aliceNumber, "openid number-verification:verify")
 	bank.camara(consented, verifyPath, aboutNumber(bobNumber))
 	key := []jose.JSONWebKey{{Key: newCard().Public()}}
-	testkit.Must(one.wallets.Issue(t.Context(), alice.did, key, []string{"age_over_18"}))
+	testkit.Must(one.accounts.wallets.Issue(t.Context(), alice.did, key, []string{"age_over_18"}))
 	testkit.Must(two.PortIn(t.Context(), alice.porting(two, nil)))
 	one.released(alice.did, actor+" via=sim-swap:check consent=none", actor+" via=number-verification:verify",
 		"service via=credential claims=age_over_18", "operator:op-two via=porting")

@@ -41,54 +41,55 @@ func (s *session) party() string {
 }
 
 // senderOf returns the name under which a browser's requests count. The database does not get the address itself.
-func (p *Provider) senderOf(r *http.Request) string {
-	return addressPrefix + keyedHash(p.targetKey, share.Client(r.RemoteAddr))
+func (h *hasher) senderOf(r *http.Request) string {
+	return addressPrefix + h.sum(share.Client(r.RemoteAddr))
 }
 
 // sendersOf returns the senders as which a browser may ask a number, best first. It reads no record, so that the
 // response is the same for all numbers.
-func (p *Provider) sendersOf(r *http.Request, number string) (senders []string) {
-	known := cookie(r, p.siteCookie(knownCookie))
-	if owner, _, _ := strings.Cut(known, "."); owner != "" && matches(digest(p.knownMark(number, owner)), known) {
+func (c *cookies) sendersOf(r *http.Request, number string) (senders []string) {
+	known := cookie(r, c.siteCookie(knownCookie))
+	owner, _, _ := strings.Cut(known, ".")
+	if owner != "" && matches(digest(c.hasher.knownMark(number, owner)), known) {
 		senders = append(senders, knownPrefix+owner)
 	}
 	typed := strings.ToUpper(strings.Join(strings.Fields(r.PostFormValue("pass")), ""))
-	for _, shown := range []string{typed, cookie(r, p.siteCookie(passCookie))} {
-		if now := p.cfg.Now(); shown != "" &&
-			(matches(digest(p.pass(number, now)), shown) || matches(digest(p.pass(number, now.Add(-passPeriod))), shown)) {
+	for _, shown := range []string{typed, cookie(r, c.siteCookie(passCookie))} {
+		if now := c.cfg.Now(); shown != "" &&
+			(matches(digest(c.hasher.pass(number, now)), shown) || matches(digest(c.hasher.pass(number, now.Add(-passPeriod))), shown)) {
 			senders = append(senders, passSender)
 		}
 	}
-	return append(senders, p.senderOf(r))
+	return append(senders, c.hasher.senderOf(r))
 }
 
 // pass returns a number's pass at a time: ten letters and digits. It authenticates nobody, and only selects an allowance.
-func (p *Provider) pass(number string, at time.Time) string {
+func (h *hasher) pass(number string, at time.Time) string {
 	const alphabet = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789" // without the characters that people confuse
-	mac := p.target("pass " + number + " " + at.UTC().Truncate(passPeriod).Format(time.RFC3339))
+	mac := h.sum("pass " + number + " " + at.UTC().Truncate(passPeriod).Format(time.RFC3339))
 	return base32.NewEncoding(alphabet).EncodeToString(digest(mac))[:10]
 }
 
 // passFor returns the pass that a request takes to the phone, or "".
-func (p *Provider) passFor(s *session, number string) string {
+func (h *hasher) passFor(s *session, number string) string {
 	if !s.anonymous() {
 		return ""
 	}
-	return p.pass(number, s.AskedAt)
+	return h.pass(number, s.AskedAt)
 }
 
 // knownMark returns the cookie of a browser in which a number has signed in. The owner stands for the person, so that a
 // number's former owner cannot use up the part of the next one.
-func (p *Provider) knownMark(number, owner string) string {
-	return owner + "." + p.target("known "+number+" "+owner)
+func (h *hasher) knownMark(number, owner string) string {
+	return owner + "." + h.sum("known "+number+" "+owner)
 }
 
 // rememberNumber gives that cookie to a browser whose request to a number has been approved.
-func (p *Provider) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
+func (c *cookies) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
 	if s.State != stateApproved || s.Method != methodPhone {
 		return
 	}
-	if who, err := p.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
-		p.setCookie(w, p.siteCookie(knownCookie), p.knownMark(who.Phone, p.target("owner " + who.DID)[:22]), "/", 365*24*time.Hour)
+	if who, err := c.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
+		c.set(w, c.siteCookie(knownCookie), c.hasher.knownMark(who.Phone, c.hasher.sum("owner " + who.DID)[:22]), "/", 365*24*time.Hour)
 	}
 }

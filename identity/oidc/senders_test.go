@@ -21,7 +21,7 @@ import (
 func (o *operator) flood(method, number string) {
 	for n := byte(10); tabAt(n).open(o.cfg.Issuer+accountPath).submit("start", "method", method, "phone", number).status == http.StatusOK; n++ {
 	}
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 }
 
 func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
@@ -36,7 +36,7 @@ func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
 	}
 	pass := (<-prompts).Pass
 	b := tabAt(3).open(shop.authorizeURL("openid profile"))
-	for _, wrong := range []string{"", "AAAAAAAAAA", o.pass(bobNumber, o.now()), o.pass(aliceNumber, o.now().Add(-2*passPeriod))} {
+	for _, wrong := range []string{"", "AAAAAAAAAA", o.hasher.pass(bobNumber, o.now()), o.hasher.pass(aliceNumber, o.now().Add(-2*passPeriod))} {
 		b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass", wrong).shows(t, http.StatusTooManyRequests, `id="pass"`)
 	}
 	s.signsWith(alice.card)
@@ -44,7 +44,7 @@ func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
 	b.stopAt = "/login/" // The SIM may answer before the browser loads the page with the code.
 	b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass", strings.ToLower(pass[:5]+" "+pass[5:]))
 	b.stopAt = "shop.example/"
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	has(t, shop.claims(shop.redeem(b.result("code"))), "acr", ACRCard)
 }
 
@@ -107,7 +107,7 @@ func TestFullTableAdmitsANewAddress(t *testing.T) {
 			if n := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[int], `SELECT count(*) FROM oidc_sessions`))[0]; n != maxAnonymous+1 {
 				t.Errorf("the table has %d rows", n)
 			}
-			expect(t, o.sessions.forgetMissed(t.Context(), o.target(aliceNumber)), reason.Accepted)
+			expect(t, o.sessions.forgetMissed(t.Context(), o.hasher.target(aliceNumber)), reason.Accepted)
 		})
 	}
 }
@@ -124,7 +124,7 @@ func TestSIMPromptNeedsTheTypedCode(t *testing.T) {
 		b.stopAt = "/login/"
 		b.enter(aliceNumber).stopAt = "shop.example/"
 		started := shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "matching_code", "true")
-		o.prompts.running.Wait()
+		o.prompter.prompts.running.Wait()
 		if b.result("code") != "" {
 			t.Errorf("the code %q approves a browser's login", typed)
 		}
@@ -139,7 +139,7 @@ func TestAppCannotRepeatPrompts(t *testing.T) {
 		t.Helper()
 		for range maxMissed {
 			has(t, bank.ask(aliceNumber, "openid"), "error", nil)
-			o.prompts.running.Wait()
+			o.prompter.prompts.running.Wait()
 			o.skip(time.Hour)
 		}
 		describes(t, bank.ask(aliceNumber, "openid"), "slow_down", reason.LoginFlood)
@@ -153,10 +153,10 @@ func TestAppCannotRepeatPrompts(t *testing.T) {
 	}
 	alice.approve()
 	has(t, bank.claims(bank.poll(started)), "acr", ACRCard)
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	s.answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: aliceNumber}))
 	has(t, bank.post("/bc-authorize", "login_hint", tokenHint+"t", "scope", "openid profile"), "error", nil)
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	s.answers(nil)
 
 	// The person lifts the limit by signing in to their account page.

@@ -26,7 +26,7 @@ const (
 	flowCIBA     flow = "ciba"     // an app, over the back channel
 	flowOperator flow = "operator" // another operator, for one of its apps
 	flowClient   flow = "client"   // an app, for itself and without a person
-	flowBrowser  flow = "browser"  // not a login, but the signed-in browser that remains of one; see signon.go
+	flowBrowser  flow = "browser"  // not a login, but the signed-in browser that remains of one; see browsers.go
 	flowAccount  flow = "account"  // the account page
 	flowAddKey   flow = "add-key"  // the account page, to endorse a passkey; with ask.Operator, that operator's
 	flowPortIn   flow = "port-in"  // not a login, but the new passkey of a person who is moving here
@@ -58,7 +58,7 @@ const (
 type session struct {
 	id        string
 	version   int64
-	target    string // see Provider.target
+	target    string // see hasher.target
 	sender    string // see limits.go
 	purgeAt   time.Time
 	outcome   *audittrail.Event // for the audit trail, with the next save
@@ -327,4 +327,10 @@ func newSession(into **session) []any {
 	s := new(session)
 	*into = s
 	return []any{&s.id, &s.version, &s.target, &s.sender, store.JSON(s), store.Millis(&s.purgeAt)}
+}
+
+// deny ends a session. It keeps counting against its number's limit.
+func (t *sessions) deny(ctx context.Context, s *session) error {
+	s.State = stateDenied
+	return t.save(ctx, s)
 }

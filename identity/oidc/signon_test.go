@@ -153,7 +153,7 @@ func TestLogout(t *testing.T) {
 		var claims object
 		expect(t, testkit.Must(jwt.ParseSigned(tokens.text("id_token"), []jose.SignatureAlgorithm{jose.RS256})).UnsafeClaimsWithoutVerification(&claims), reason.Accepted)
 		claims["exp"], claims["auth_time"] = 1, int64(claims["auth_time"].(float64))
-		expired := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: o.keys.Load().signer(jose.RS256)}, nil))).
+		expired := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: o.keys.ring().signer(jose.RS256)}, nil))).
 			Claims(map[string]any(claims)).Serialize())
 		v.silently("id_token_hint", expired)
 		stolen := v.Jar.Cookies(testkit.Must(url.Parse(v.Issuer)))
@@ -184,7 +184,7 @@ func TestOnlyTheAppsOperatorSignsAVisitorOut(t *testing.T) {
 	one, two, bob, shop := setupTwo(t)
 	v := visitor{shop, newTab(), t, bob, bobNumber, "op-two"}
 	s := testkit.Must(one.sessions.named(t.Context(), v.login().text("refresh_token")))
-	testkit.Must(two.logoutForOperator(t.Context(), envelope{testkit.Must(one.operator("op-three").seal(typeLogout, "op-two", inquiry{Ticket: s.Remote.Ticket}))}))
+	testkit.Must(two.logouts.logoutForOperator(t.Context(), envelope{testkit.Must(one.operator("op-three").peers.seal(typeLogout, "op-two", inquiry{Ticket: s.Remote.Ticket}))}))
 	v.silently()
 }
 
@@ -289,7 +289,7 @@ func TestHomeOperatorIgnoresADemand(t *testing.T) {
 	for _, pair := range [][]string{{"prompt", "login"}, {"max_age", "30"}, {"claims", demandPasskey}} {
 		v.open(v.address(pair...))
 		ref := referral{RequestID: v.url[len(v.url)-idLength:], ClientID: shop.ID, Scopes: []string{"openid"}}
-		v.open(two.cfg.Issuer + referralPath + "?request=" + testkit.Must(one.seal(typeReferral, "op-two", ref)))
+		v.open(two.cfg.Issuer + referralPath + "?request=" + testkit.Must(one.peers.seal(typeReferral, "op-two", ref)))
 		v.refused("unmet_authentication_requirements", reason.LoginTooWeak)
 	}
 }
@@ -350,7 +350,7 @@ func TestPlantedLogin(t *testing.T) {
 	address := testkit.Must(url.Parse(attacker.url))
 	for _, victim := range []*tab{newTab(), newTab().open(shop.authorizeURL("openid"))} {
 		for _, c := range attacker.Jar.Cookies(address) {
-			if c.Name != o.siteCookie(bindingCookie) {
+			if c.Name != o.cookies.siteCookie(bindingCookie) {
 				victim.Jar.SetCookies(address, []*http.Cookie{{Name: c.Name, Value: c.Value, Path: address.Path}})
 			}
 		}

@@ -85,7 +85,7 @@ func (o *operator) expectProof(a *app, proved bool, problem string) {
 
 // referTo returns the URL with which an operator sends a browser to another, whatever it knows about the app.
 func (o *operator) referTo(home *operator, clientID string) string {
-	sealed := testkit.Must(o.seal(typeReferral, home.cfg.Ledger.Operator(), referral{RequestID: login.NewID(), ClientID: clientID, Scopes: []string{"openid"}}))
+	sealed := testkit.Must(o.peers.seal(typeReferral, home.cfg.Ledger.Operator(), referral{RequestID: login.NewID(), ClientID: clientID, Scopes: []string{"openid"}}))
 	return home.cfg.Issuer + referralPath + "?request=" + sealed
 }
 
@@ -170,7 +170,7 @@ func TestWithdrawnApp(t *testing.T) {
 	has(t, shop.post("/token", "grant_type", "client_credentials", "scope", "sim-swap"), "access_token", nil)
 	has(t, shop.userinfo(tokens), "name", nil)
 	has(t, shop.refresh(tokens), "access_token", nil)
-	expect(t, errOf(camaraBackend{o.Provider}.Access(ctx, tokens.text("access_token"))), reason.AppUnproved)
+	expect(t, errOf(o.network.Access(ctx, tokens.text("access_token"))), reason.AppUnproved)
 
 	web.publish(shop.Publish...)
 	w.skip(2 * time.Minute)
@@ -192,7 +192,7 @@ func TestProofOverTime(t *testing.T) {
 				w.skip(d)
 				expect(t, one.sites.Maintain(ctx), reason.Accepted)
 				expect(t, two.sites.Maintain(ctx), reason.Accepted)
-				expect(t, errOf(two.provedApp(shop.ID)), want)
+				expect(t, errOf(two.clients.provedApp(shop.ID)), want)
 			}
 			after(0, reason.Accepted)
 			before := web.requests.Load()
@@ -218,7 +218,7 @@ func TestProofOverTime(t *testing.T) {
 			after(2*time.Minute, reason.Accepted)
 			web.responses.Store(address, site.File{Apps: []site.Entry{}})
 			w.skip(2 * day) // Maintain has fallen behind.
-			expect(t, errOf(two.provedApp(shop.ID)), reason.AppUnproved)
+			expect(t, errOf(two.clients.provedApp(shop.ID)), reason.AppUnproved)
 			web.responses.Delete(address)
 			after(2*time.Hour, reason.AppUnproved)
 

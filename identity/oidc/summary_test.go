@@ -112,6 +112,6 @@ func TestPromptsShowWhatACardSigns(t *testing.T) {
 		says(callout.SignAnswer{Result: callout.Signed, Signature: signature})(w, r, body)
 	})
 	ask()
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	compare("the SIM", prompt.Summary)
 }

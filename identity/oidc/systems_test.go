@@ -95,7 +95,7 @@ func (o *operator) connect(app bool) *systems {
 	cfg.Persons = testkit.Must(person.New(person.Config{DB: cfg.DB, Ledger: cfg.Ledger, Consortium: "test", Webhook: cfg.Phones.Webhook, Now: o.now}))
 	o.Provider = testkit.Must(New(t.Context(), cfg))
 	o.current.Store(o.Provider)
-	t.Cleanup(func() { o.prompts.stop(); o.prompts.running.Wait(); server.Close() })
+	t.Cleanup(func() { o.prompter.stop(); server.Close() })
 	return s
 }
 

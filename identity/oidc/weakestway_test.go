@@ -66,7 +66,8 @@ func TestTextMessageGivesOnlyAFirstKey(t *testing.T) {
 			}
 			// The link would not work even if the operator had sent it.
 			login := testkit.Must(s.sessions.get(t.Context(), b.url[len(b.url)-idLength:]))
-			refusedWith(t, s.authenticator().useLink(b, s.onboardingURL(login, bobNumber)), reason.BadOnboardingLink)
+			address := s.prompter.onboardingURL(login, bobNumber)
+			refusedWith(t, s.authenticator().useLink(b, address), reason.BadOnboardingLink)
 		})
 	}
 }
@@ -114,7 +115,7 @@ func TestReplacementSIMWaitsBehindAPasskey(t *testing.T) {
 	o, alice, shop := setup(t)
 	s, ctx := o.connect(true), t.Context()
 	own := o.endorsedPasskey(alice)
-	o.prompts.running.Wait()
+	o.prompter.prompts.running.Wait()
 	s.answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: aliceNumber}))
 	byToken := func() object {
 		return shop.poll(shop.post("/bc-authorize", "login_hint", tokenHint+rand.Text(), "scope", "openid"))
