@@ -14,40 +14,43 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"testing"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 )
 
 // newKeyFor generates a key and writes it next to the certificate file cert.
-func (w *world) newKeyFor(cert string) *ecdsa.PrivateKey {
-	w.t.Helper()
+func newKeyFor(t *testing.T, cert string) *ecdsa.PrivateKey {
+	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(k)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	if err := os.WriteFile(cert+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600); err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return k
 }
 
-func (w *world) certify(path string, template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Signer) *x509.Certificate {
-	w.t.Helper()
+func certify(
+	t *testing.T, path string, template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Signer,
+) *x509.Certificate {
+	t.Helper()
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key, by)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	if err := ca.WriteCertificate(path, der); err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return c
 }
@@ -60,18 +63,18 @@ func (w *world) registeredCA() (*x509.Certificate, crypto.Signer) {
 	if w.ca != nil {
 		return w.ca, w.caKey
 	}
-	w.ca, w.caKey = w.newCA(w.caFile())
+	w.ca, w.caKey = newCA(w.t, w.caFile())
 	w.must("ca register", append([]string{"--key", w.caFile() + ".key", "--namespace", "ACME-", "--namespace", "acme-cells.example"}, w.admins(w.caFile())...)...)
 	return w.ca, w.caKey
 }
 
 // newCA creates a CA. It writes the certificate to path and the key next to it.
-func (w *world) newCA(path string) (*x509.Certificate, crypto.Signer) {
-	w.t.Helper()
-	key := w.newKeyFor(path)
+func newCA(t *testing.T, path string) (*x509.Certificate, crypto.Signer) {
+	t.Helper()
+	key := newKeyFor(t, path)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA " + filepath.Base(path)}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0)}
-	return w.certify(path, template, template, key.Public(), key), key
+	return certify(t, path, template, template, key.Public(), key), key
 }
 
 // newIssuedCert returns the file of a new, unpublished certificate from the registered CA.
@@ -83,7 +86,7 @@ func (w *world) newIssuedCert() string {
 	template := &x509.Certificate{SerialNumber: big.NewInt(int64(w.serial)), Subject: pkix.Name{SerialNumber: fmt.Sprintf("ACME-%d", w.serial)},
 		DNSNames: []string{fmt.Sprintf("acme-%d.acme-cells.example", w.serial)}, KeyUsage: x509.KeyUsageDigitalSignature,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 1, 0)}
-	w.certify(path, template, parent, w.newKeyFor(path).Public(), by)
+	certify(w.t, path, template, parent, newKeyFor(w.t, path).Public(), by)
 	return path
 }
 

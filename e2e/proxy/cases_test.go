@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"testing"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
@@ -96,10 +97,10 @@ func (w *world) newPath() string {
 }
 
 // remove deletes a file or directory so that a command can write it, and returns its path.
-func (w *world) remove(path string) string {
-	w.t.Helper()
+func remove(t *testing.T, path string) string {
+	t.Helper()
 	if err := os.RemoveAll(path); err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return path
 }

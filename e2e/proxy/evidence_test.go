@@ -47,7 +47,7 @@ func TestProxyLiesAboutMemberKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Op.Body[len(e.Op.Body)-40] ^= 1 // This byte is in a member's key.
-	w.withHook(alterByClass(map[string]func(*answer){"entries": func(a *answer) { a.body = e.Op.Encode() }}), func() {
+	w.traffic.withHook(alterByClass(map[string]func(*answer){"entries": func(a *answer) { a.body = e.Op.Encode() }}), func() {
 		if code, out := w.run(w.proxy, "audit evidence", file); code == cli.ExitYes {
 			t.Errorf("exit %d\n%s", code, out)
 		}

@@ -23,7 +23,7 @@ func TestFailoverToHonestNode(t *testing.T) {
 					continue
 				}
 				cert := v.prepare(w)
-				w.withHook(func(c string, body []byte, a *answer) []byte {
+				w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
 					if c == kind && a != nil {
 						b.alter(a)
 					}

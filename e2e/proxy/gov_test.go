@@ -177,7 +177,7 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 		{"votes out of order", decided, func(p *wire.ProposalPage) { slices.Reverse(p.Votes) }},
 		{"withdrawal of another proposal", withdrawn, func(p *wire.ProposalPage) { p.Withdrawal = page(alike).Withdrawal }},
 	} {
-		w.withHook(func(kind string, body []byte, a *answer) []byte {
+		w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 			if kind == "proposals" && a != nil {
 				rewriteProposal(c.lie)(a)
 			}
@@ -192,7 +192,7 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 		})
 	}
 	// The command must ignore a withdrawal on the page of an open proposal.
-	w.withHook(func(kind string, body []byte, a *answer) []byte {
+	w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 		if kind == "proposals" && a != nil {
 			rewriteProposal(func(p *wire.ProposalPage) { p.Withdrawal = &p.Proposal })(a)
 		}

@@ -54,16 +54,16 @@ func oneStatus(proof []byte) func(*answer) {
 	}
 }
 
-// name returns the name by which a client looks up the certificate in a file.
-func (w *world) name(cert string) ledger.CertificateName {
-	w.t.Helper()
+// certificateName returns the name by which a client looks up the certificate in a file.
+func certificateName(t *testing.T, cert string) ledger.CertificateName {
+	t.Helper()
 	der, err := ca.ReadCertificate(cert)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	c, err := profile.Read(der)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return ledger.CertificateName{Key: ledger.Sum(c.SPKI), Certificate: ledger.Sum(der)}
 }
@@ -71,7 +71,7 @@ func (w *world) name(cert string) ledger.CertificateName {
 // absence returns the honest node's response for a certificate that is not published.
 func (w *world) absence(cert string) []byte {
 	w.t.Helper()
-	q, err := json.Marshal(wire.Certificates{Certificates: []wire.CertificateName{wire.Name(w.name(cert))}})
+	q, err := json.Marshal(wire.Certificates{Certificates: []wire.CertificateName{wire.Name(certificateName(w.t, cert))}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -88,8 +88,8 @@ func (w *world) absence(cert string) []byte {
 }
 
 // pointTo returns an alteration that makes the records place a certificate at the given log index.
-func (w *world) pointTo(cert string, index uint64) func(*answer) {
-	name := w.name(cert)
+func pointTo(t *testing.T, cert string, index uint64) func(*answer) {
+	name := certificateName(t, cert)
 	return func(a *answer) {
 		var page wire.Records
 		if json.Unmarshal(a.body, &page) != nil || len(page.Records) == 0 {
@@ -144,7 +144,7 @@ func (w *world) expect(name string, h hook, want []int, commandCase string, args
 	w.t.Helper()
 	var code int
 	var out string
-	w.withHook(h, func() { code, out = w.run(w.proxy, commandCase, args...) })
+	w.traffic.withHook(h, func() { code, out = w.run(w.proxy, commandCase, args...) })
 	if !slices.Contains(want, code) {
 		w.t.Errorf("%s: exit %d, want one of %v\n%s", name, code, want, out)
 	}
@@ -220,7 +220,7 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	})}), refused, "submit", w.line(revokedCert)...)
 	w.expect("revoked, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate,
 		"submit", w.line(revokedCert)...)
-	w.expect("published, reported at another certificate's index", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(revokedCert)), "records": w.pointTo(other, w.logIndex(revokedCert))}), refused,
+	w.expect("published, reported at another certificate's index", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(revokedCert)), "records": pointTo(w.t, other, w.logIndex(revokedCert))}), refused,
 		"submit", w.line(other)...)
 
 	// The node presents a wrong genesis entry for the channel.
@@ -229,7 +229,7 @@ func TestProxyLiesToSubmit(t *testing.T) {
 		"submit", w.line(w.device())...)
 	w.expect("another entry as the genesis entry", alterByClass(map[string]func(*answer){"channel": body(w.get("/v1/main/receipts/%d", w.logIndex(other)-1))}), refused,
 		"submit", w.line(w.device())...)
-	if w.seen["transactions"] != 0 {
+	if w.traffic.seen["transactions"] != 0 {
 		t.Error("the command signed a transaction for an unverified channel")
 	}
 
@@ -358,7 +358,7 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 			w.must("resume", w.admins(first)...)
 		}
 		var result []byte
-		w.withHook(func(c string, body []byte, a *answer) []byte {
+		w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
 			if c == "transactions" && a != nil {
 				result = a.body
 			}
@@ -394,8 +394,8 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 
 	// The node points the command at the wrong certificate.
 	x, y := w.published(), w.published()
-	w.expect("pointed at another certificate", alterByClass(map[string]func(*answer){"records": w.pointTo(x, w.logIndex(y))}), refused, "revoke", w.admins(x)...)
-	w.expect("pointed at another certificate, with its receipt", alterByClass(map[string]func(*answer){"records": w.pointTo(x, w.logIndex(y)),
+	w.expect("pointed at another certificate", alterByClass(map[string]func(*answer){"records": pointTo(w.t, x, w.logIndex(y))}), refused, "revoke", w.admins(x)...)
+	w.expect("pointed at another certificate, with its receipt", alterByClass(map[string]func(*answer){"records": pointTo(w.t, x, w.logIndex(y)),
 		"receipts": body(w.get("/v1/main/receipts/%d", w.logIndex(y)))}), refused, "revoke", w.admins(x)...)
 	w.must("status", x)
 	w.must("status", y)

@@ -51,7 +51,8 @@ type world struct {
 	members        int
 	withHonestNode bool   // Commands get the honest node as well as the proxy.
 	node           string // the URL of the honest node
-	proxy          string
+	proxy          string // the URL at which traffic listens
+	traffic        *interceptor
 	serial         int
 	lastProposal   string            // the log index of the latest proposal
 	rule           string            // the file of the active rule
@@ -59,10 +60,15 @@ type world struct {
 	vendors        []string          // organisations that no case has used yet
 	ca             *x509.Certificate // the CA of acme-cells, once it is registered
 	caKey          crypto.Signer
+}
+
+// An interceptor is the proxy's handler. It forwards requests to the honest node, and lets a hook alter the exchanges.
+type interceptor struct {
+	node string // the URL of the honest node
 
 	mu   sync.Mutex
-	hook hook // If it is nil, the proxy alters nothing.
-	seen map[string]int
+	hook hook           // If it is nil, the proxy alters nothing.
+	seen map[string]int // the number of requests of each class
 }
 
 // An answer is the node's response, which a hook may alter.
@@ -106,7 +112,7 @@ func class(r *http.Request) string {
 }
 
 func newWorld(t *testing.T, members int) *world {
-	w := &world{t: t, dir: filepath.Join(t.TempDir(), "q"), members: members, serial: 100, seen: map[string]int{}}
+	w := &world{t: t, dir: filepath.Join(t.TempDir(), "q"), members: members, serial: 100}
 	ctx, cancel := context.WithCancel(context.Background())
 	out, in := io.Pipe()
 	done := make(chan error, 1)
@@ -135,7 +141,8 @@ func newWorld(t *testing.T, members int) *world {
 			t.Errorf("quorate up ended with %v", err)
 		}
 	})
-	p := httptest.NewServer(http.HandlerFunc(w.forward))
+	w.traffic = &interceptor{node: w.node, seen: map[string]int{}}
+	p := httptest.NewServer(http.HandlerFunc(w.traffic.forward))
 	t.Cleanup(p.Close)
 	w.proxy = p.URL
 	// Once a submission has succeeded there is a leader, so later commands do not need to wait for an election.
@@ -145,17 +152,17 @@ func newWorld(t *testing.T, members int) *world {
 	return w
 }
 
-func (w *world) forward(rw http.ResponseWriter, r *http.Request) {
+func (i *interceptor) forward(rw http.ResponseWriter, r *http.Request) {
 	kind := class(r)
 	body, _ := io.ReadAll(r.Body)
-	w.mu.Lock()
-	h := w.hook
-	w.seen[kind]++
-	w.mu.Unlock()
+	i.mu.Lock()
+	h := i.hook
+	i.seen[kind]++
+	i.mu.Unlock()
 	if h != nil {
 		body = h(kind, body, nil)
 	}
-	req, err := http.NewRequestWithContext(r.Context(), r.Method, w.node+r.URL.RequestURI(), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, i.node+r.URL.RequestURI(), bytes.NewReader(body))
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
@@ -181,14 +188,21 @@ func (w *world) forward(rw http.ResponseWriter, r *http.Request) {
 }
 
 // withHook runs f while the proxy uses the hook h.
-func (w *world) withHook(h hook, f func()) {
-	w.mu.Lock()
-	w.hook, w.seen = h, map[string]int{}
-	w.mu.Unlock()
+func (i *interceptor) withHook(h hook, f func()) {
+	i.mu.Lock()
+	i.hook, i.seen = h, map[string]int{}
+	i.mu.Unlock()
 	f()
-	w.mu.Lock()
-	w.hook = nil
-	w.mu.Unlock()
+	i.mu.Lock()
+	i.hook = nil
+	i.mu.Unlock()
+}
+
+// hooked reports whether the proxy uses a hook.
+func (i *interceptor) hooked() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.hook != nil
 }
 
 // run runs a command in this process.
@@ -210,12 +224,10 @@ func (w *world) must(commandCase string, args ...string) string {
 }
 
 func (w *world) run(node, commandCase string, args ...string) (int, string) {
-	w.mu.Lock()
 	wait := harness.Patience
-	if w.hook != nil && !w.withHonestNode {
+	if w.traffic.hooked() && !w.withHonestNode {
 		wait = time.Millisecond // Do not retry a node that will keep lying.
 	}
-	w.mu.Unlock()
 	line := append(strings.Fields(commandCase), "--node", node)
 	if commandCase != "policy fetch" { // That command creates the policy.
 		line = append(line, "--policy", filepath.Join(w.dir, bootstrap.PolicyName))
@@ -327,23 +339,23 @@ func TestProxyUnaltered(t *testing.T) {
 	w := newWorld(t, 4)
 	for _, v := range commandCases() {
 		subject := v.prepare(w)
-		w.withHook(nil, func() {
+		w.traffic.withHook(nil, func() {
 			if code, out := w.run(w.proxy, v.command, v.args(w, subject)...); code != cli.ExitYes || !v.outputIsTrue(w, subject, out) {
 				t.Errorf("%s: exit %d, want 0 and output that the honest node confirms\n%s", v.name, code, out)
 			}
 		})
 		for _, c := range v.classes {
-			if w.seen[c] == 0 {
-				t.Errorf("%s sent no request of class %s: %v", v.name, c, w.seen)
+			if w.traffic.seen[c] == 0 {
+				t.Errorf("%s sent no request of class %s: %v", v.name, c, w.traffic.seen)
 			}
 		}
 		if (v.command == "status" || v.command == "follow") && !slices.Contains(v.classes, "records") {
 			// The owner's name is looked up only for display, and the result does not depend on it.
-			delete(w.seen, "records")
-			delete(w.seen, "receipts")
+			delete(w.traffic.seen, "records")
+			delete(w.traffic.seen, "receipts")
 		}
-		if len(w.seen) != len(v.classes) {
-			t.Errorf("%s sent requests of a class that its case does not list: %v", v.name, w.seen)
+		if len(w.traffic.seen) != len(v.classes) {
+			t.Errorf("%s sent requests of a class that its case does not list: %v", v.name, w.traffic.seen)
 		}
 	}
 }
@@ -398,7 +410,7 @@ func TestProxyBreaksAnswers(t *testing.T) {
 				if !v.readOnly() && kind != "channel" {
 					subject = v.prepare(w) // The previous run may have changed the subject.
 				}
-				w.withHook(func(c string, body []byte, a *answer) []byte {
+				w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
 					if c == kind && a != nil {
 						b.alter(a)
 					}
@@ -452,7 +464,7 @@ func TestProxyFlipsBits(t *testing.T) {
 					subject = v.prepare(w)
 				}
 				harmless := false
-				w.withHook(func(c string, body []byte, a *answer) []byte {
+				w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
 					if c == kind && a != nil && len(a.body) > 0 {
 						honest := bytes.Clone(a.body)
 						at := (i*len(a.body) + len(a.body)/2) / positions
@@ -518,7 +530,7 @@ func TestProxyFlipsRequests(t *testing.T) {
 				continue
 			}
 			subject := v.prepare(w)
-			w.withHook(func(c string, body []byte, a *answer) []byte {
+			w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
 				if c == "transactions" && a == nil {
 					body[(i*len(body)+len(body)/2)/12] ^= 1 << (i % 8)
 				}

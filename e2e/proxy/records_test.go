@@ -27,7 +27,7 @@ func TestProxySwapsRecords(t *testing.T) {
 		var lied []string // Alter one kind of record per run, because a lie can stop the command early.
 		for of := "?"; of != ""; {
 			of = ""
-			w.withHook(func(_ string, body []byte, a *answer) []byte {
+			w.traffic.withHook(func(_ string, body []byte, a *answer) []byte {
 				if a == nil || path.Base(path.Dir(a.path)) != "records" {
 					return body
 				}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"testing"
 
 	"github.com/quorate-pki/quorate/client/input"
 )
@@ -40,11 +41,11 @@ func registryCases() []commandCase {
 
 		{"line list", "line list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
 		{"line register", "line register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
-			return []string{`"id":"` + w.keyID(key) + `","owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `","` + w.namespace("acme-cells.example") + `"]`}
+			return []string{`"id":"` + keyID(w.t, key) + `","owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `","` + w.namespace("acme-cells.example") + `"]`}
 		})},
 		{"line revoke", "line revoke", (*world).registeredLineKey, func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
 			entryContains(func(w *world, key string) []string {
-				return []string{`"scope":"line-key","target":"` + w.keyID(key) + `"`}
+				return []string{`"scope":"line-key","target":"` + keyID(w.t, key) + `"`}
 			})},
 
 		{"ca list", "ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
@@ -97,11 +98,11 @@ func (w *world) keyPair() string {
 	return name
 }
 
-func (w *world) keyID(name string) string {
-	w.t.Helper()
+func keyID(t *testing.T, name string) string {
+	t.Helper()
 	id, err := input.KeyNamed(name + ".pub")
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return fmt.Sprintf("%x", id)
 }
@@ -142,7 +143,7 @@ func (w *world) vendorWithNewAdmin() string {
 }
 
 func (w *world) adminFields(org string) []string {
-	return []string{fmt.Sprintf(`"organisation":%q,"admins":[%q,%q],"admins_needed":1`, w.org(org), w.keyID(w.vendorFile(org, "admin-1")), w.keyID(w.vendorFile(org, "admin-2")))}
+	return []string{fmt.Sprintf(`"organisation":%q,"admins":[%q,%q],"admins_needed":1`, w.org(org), keyID(w.t, w.vendorFile(org, "admin-1")), keyID(w.t, w.vendorFile(org, "admin-2")))}
 }
 
 // newSubdomain returns a new name within a namespace that may be delegated.
@@ -190,7 +191,7 @@ func (w *world) vendorCA() string {
 	w.t.Helper()
 	org := w.newVendor()
 	path := w.vendorFile(org, "ca.pem")
-	w.newCA(path)
+	newCA(w.t, path)
 	w.must("ca register", append(w.vendorSigner(org), "--key", path+".key", path)...)
 	return path
 }
@@ -205,7 +206,7 @@ func (w *world) endorsingCA() string {
 	w.t.Helper()
 	path := filepath.Join(w.dir, "another-ca.pem")
 	if _, err := os.Stat(path); err != nil {
-		w.newCA(path)
+		newCA(w.t, path)
 	}
 	w.run(w.node, "ca register", w.registerCAArgs(path)...) // This fails if the CA is already registered.
 	return path

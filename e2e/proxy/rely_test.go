@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -28,7 +29,7 @@ func relyCases() []commandCase {
 		{"policy fetch", "policy fetch", (*world).newPath, (*world).fetchPolicyArgs, []string{"records", "entries", "epoch"}, false, policyMatches},
 		{"policy update", "policy update", (*world).policyCopy, func(w *world, path string) []string { return []string{"--policy", path} },
 			[]string{"records", "entries", "epoch"}, true, policyMatches},
-		{"policy responders", "policy responders", (*world).newPath, func(w *world, path string) []string { return []string{"--out", w.remove(path)} },
+		{"policy responders", "policy responders", (*world).newPath, func(w *world, path string) []string { return []string{"--out", remove(w.t, path)} },
 			[]string{"records", "entries", "epoch", "ocsp"}, true, responderMatches},
 		{"snapshot fetch", "snapshot fetch", (*world).snapshot, (*world).pullSnapshotArgs, []string{"snapshot"}, false, (*world).snapshotVerifies},
 	}
@@ -41,25 +42,25 @@ func (w *world) fetchPolicyArgs(path string) []string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return []string{"--confirmed", fmt.Sprintf("ca-a=%x", p.Fingerprint()), "--confirmed", fmt.Sprintf("ca-b=%x", p.Fingerprint()), "--out", w.remove(path)}
+	return []string{"--confirmed", fmt.Sprintf("ca-a=%x", p.Fingerprint()), "--confirmed", fmt.Sprintf("ca-b=%x", p.Fingerprint()), "--out", remove(w.t, path)}
 }
 
 // policyCopy returns a copy of the trust policy that a command may update.
 func (w *world) policyCopy() string {
 	w.t.Helper()
 	path := w.newPath()
-	w.copyFile(filepath.Join(w.dir, bootstrap.PolicyName), path)
+	copyFile(w.t, filepath.Join(w.dir, bootstrap.PolicyName), path)
 	return path
 }
 
-func (w *world) copyFile(from, to string) {
-	w.t.Helper()
+func copyFile(t *testing.T, from, to string) {
+	t.Helper()
 	data, err := os.ReadFile(from)
 	if err == nil {
 		err = os.WriteFile(to, data, 0o600)
 	}
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 }
 
@@ -92,7 +93,7 @@ func (w *world) snapshot() string {
 
 // pullSnapshotArgs restores the old snapshot and returns the arguments that update it.
 func (w *world) pullSnapshotArgs(path string) []string {
-	w.copyFile(path+".before", path)
+	copyFile(w.t, path+".before", path)
 	return []string{"--out", path}
 }
 

@@ -94,7 +94,7 @@ func TestProxyLiesAboutRules(t *testing.T) {
 	}
 	cert := w.device()
 	for _, c := range lies {
-		w.withHook(func(kind string, body []byte, a *answer) []byte {
+		w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 			if kind == "records" && a != nil {
 				rewriteRecord(c.lie)(a)
 			}
@@ -109,7 +109,7 @@ func TestProxyLiesAboutRules(t *testing.T) {
 	}
 	// "rule try" must use only submissions that are in the log.
 	w.must("submit", w.line(cert)...)
-	w.withHook(func(kind string, body []byte, a *answer) []byte {
+	w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 		if kind == "events" && a != nil {
 			a.body = []byte(strings.Replace(string(a.body), `"entry":"g`, `"entry":"h`, 1))
 		}
