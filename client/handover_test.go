@@ -22,13 +22,13 @@ import (
 )
 
 // serveMemberSets starts a node that serves the given member sets and epoch.
-func serveMemberSets(t *testing.T, way *ledger.ProvenChain) *httptest.Server {
+func serveMemberSets(t *testing.T, way *ledger.MemberChain) *httptest.Server {
 	node := httptest.NewServer(memberSetHandler(way))
 	t.Cleanup(node.Close)
 	return node
 }
 
-func memberSetHandler(way *ledger.ProvenChain) http.HandlerFunc {
+func memberSetHandler(way *ledger.MemberChain) http.HandlerFunc {
 	var reported wire.Records
 	for i, l := range way.Links {
 		rec := record.StoredMemberSet{Document: l.Document, Signatures: l.Signatures, LogIndex: uint64(1 + i), From: uint64(i)}
@@ -82,7 +82,7 @@ func TestWithdrawnMemberSetIsSkipped(t *testing.T) {
 	first := ledger.MemberSetLink{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}
 	inForce := []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-a")))}
 	honest := c.ProvenChain(inForce, c.Set)
-	liar := &ledger.ProvenChain{Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))}, Epoch: honest.Epoch}
+	liar := &ledger.MemberChain{Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))}, Epoch: honest.Epoch}
 	k, err := client.New(client.Config{Nodes: []string{serveMemberSets(t, liar).URL, serveMemberSets(t, honest).URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
 	if err != nil {
 		t.Fatal(err)

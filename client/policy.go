@@ -16,7 +16,7 @@ import (
 type Membership struct {
 	Set   *ledger.MemberSet
 	Epoch *verify.Epoch       // names Set
-	Chain *ledger.ProvenChain // leads from the client's trust policy to Set
+	Chain *ledger.MemberChain // leads from the client's trust policy to Set
 
 	postQuantum bool // the kind of the client's trust policy
 }

@@ -37,7 +37,7 @@ func (c *Client) UsePostQuantum(ctx context.Context) error {
 }
 
 // addHandovers completes a chain for a post-quantum policy. It fetches the handover to each member set after base's.
-func (c *Client) addHandovers(ctx context.Context, base *verify.Trust, way *ledger.ProvenChain) error {
+func (c *Client) addHandovers(ctx context.Context, base *verify.Trust, way *ledger.MemberChain) error {
 	signed, err := base.FollowValidated(way.Links) // first, so that a node cannot cause requests for sets that it made up
 	if err != nil {
 		return err

@@ -162,7 +162,7 @@ func (c *Client) followMembers(ctx context.Context) (*verify.Trust, error) {
 
 // fetchTrust fetches and verifies the chain from base to the current member set, and the epoch that names that set.
 func (c *Client) fetchTrust(ctx context.Context, base *verify.Trust) (*verify.Trust, error) {
-	way := &ledger.ProvenChain{}
+	way := &ledger.MemberChain{}
 	var err error
 	if way.Links, err = c.memberLinks(ctx, beforeSetOf(base)); err != nil {
 		return nil, err

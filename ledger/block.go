@@ -8,7 +8,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/ledger/contract"
-	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -88,20 +87,13 @@ func SignHeader(h *Header, key ed25519.PrivateKey) SignedHeader {
 	return signed
 }
 
+// blockWire is the encoding of a block.
 type blockWire struct {
 	_       struct{} `cbor:",toarray"`
-	Version uint64
+	Version uint64   // 1
 	Header  SignedHeader
 	Txs     []submissionWire
-}
-
-// firstBlockWire is version 2 of the block format. It is used for the first block of every log except log 0.
-type firstBlockWire struct {
-	_       struct{} `cbor:",toarray"`
-	Version uint64
-	Header  SignedHeader
-	Txs     []submissionWire
-	Opening []byte
+	Opening []byte // empty, except in the first block of a log other than log 0
 }
 
 // A Block is a decoded block. [ParseBlock] has checked its form, its body digests and its payload hash, but no
@@ -128,10 +120,7 @@ func EncodeBlock(h SignedHeader, opening []byte, txs []*Parsed) []byte {
 	for i, t := range txs {
 		subs[i] = submissionWire{Version: 1, Envelope: t.Raw, Bodies: t.Bodies}
 	}
-	if opening != nil {
-		return Encode(firstBlockWire{Version: 2, Header: h, Txs: subs, Opening: opening})
-	}
-	w := blockWire{Version: 1, Header: h, Txs: subs}
+	w := blockWire{Version: 1, Header: h, Txs: subs, Opening: opening}
 	return w.append(make([]byte, 0, w.size()))
 }
 
@@ -153,7 +142,7 @@ func ParseBlock(raw []byte) (*Block, error) {
 		return nil, reason.New(reason.Malformed, "%v", err)
 	}
 	b := &Block{Signed: w.Header, Header: h, Hash: w.Header.Hash()}
-	if w.Version == 2 {
+	if len(w.Opening) > 0 {
 		b.Opening = &BlockOpening{Raw: w.Opening}
 		if b.Opening.Signed, b.Opening.Decoded, err = ParseOpening(w.Opening); err != nil {
 			return nil, err
@@ -185,22 +174,11 @@ func ParseBlock(raw []byte) (*Block, error) {
 	return b, nil
 }
 
-// firstBlock reports whether raw starts like a version 2 block, whose array has four elements instead of three.
-func firstBlock(raw []byte) bool { return len(raw) > 0 && raw[0] == fastcbor.Array|4 }
-
-// decodeBlock decodes a block of either version.
-func decodeBlock(raw []byte) (w firstBlockWire, err error) {
-	if firstBlock(raw) {
-		if err = Decode(raw, &w); err == nil && w.Version != 2 {
-			err = fmt.Errorf("block version %d with an opening", w.Version)
-		}
-		return w, err
+func decodeBlock(raw []byte) (w blockWire, err error) {
+	if err = Decode(raw, &w); err == nil && w.Version != 1 {
+		err = fmt.Errorf("unsupported block version %d", w.Version)
 	}
-	var one blockWire
-	if err = Decode(raw, &one); err == nil && one.Version != 1 {
-		err = fmt.Errorf("unsupported block version %d", one.Version)
-	}
-	return firstBlockWire{Version: one.Version, Header: one.Header, Txs: one.Txs}, err
+	return w, err
 }
 
 // BlockHeader returns the header of a block and the header's hash. It does not validate the rest of the block.
@@ -223,43 +201,27 @@ func blockHeader(raw []byte) (s SignedHeader, err error) {
 	if w := (blockWire{}); w.DecodeCanonical(raw) && w.Version == 1 {
 		return w.Header, nil // the fast path, about ten times cheaper than the code below
 	}
-	var version uint64
-	want := uint64(1)
-	if firstBlock(raw) {
-		var w struct {
-			_       struct{} `cbor:",toarray"`
-			Version uint64
-			Header  SignedHeader
-			Txs     cbor.RawMessage
-			Opening cbor.RawMessage
-		}
-		err, want = Decode(raw, &w), 2
-		version, s = w.Version, w.Header
-	} else {
-		var w struct {
-			_       struct{} `cbor:",toarray"`
-			Version uint64
-			Header  SignedHeader
-			Txs     cbor.RawMessage
-		}
-		err = Decode(raw, &w)
-		version, s = w.Version, w.Header
+	var w struct {
+		_            struct{} `cbor:",toarray"`
+		Version      uint64
+		Header       SignedHeader
+		Txs, Opening cbor.RawMessage
 	}
-	if err == nil && version != want {
-		err = fmt.Errorf("unsupported block version %d", version)
-	}
-	if err != nil {
+	if err := Decode(raw, &w); err != nil {
 		return s, reason.New(reason.Malformed, "%v", err)
 	}
-	return s, nil
+	if w.Version != 1 {
+		return s, reason.New(reason.Malformed, "unsupported block version %d", w.Version)
+	}
+	return w.Header, nil
 }
 
-// PayloadHash returns the RFC 6962 tree hash over the opening, if it is not nil, and the transactions' envelopes. An
+// PayloadHash returns the RFC 6962 tree hash over the opening, if there is one, and the transactions' envelopes. An
 // auditor can recompute it from tiles alone, because the log contains each opening, and each envelope or its leaf hash
 // (see [Epoch.Unlogged]).
 func PayloadHash(opening []byte, txs []*Parsed) Hash {
 	hs := make([]Hash, 0, len(txs)+1)
-	if opening != nil {
+	if len(opening) > 0 {
 		hs = append(hs, tlog.LeafHash(opening))
 	}
 	for _, t := range txs {

@@ -27,13 +27,13 @@ func (w *submissionWire) size() int {
 
 // append appends the block's encoding.
 func (w *blockWire) append(b []byte) []byte {
-	b = fastcbor.AppendUint(append(b, fastcbor.Array|3), w.Version)
+	b = fastcbor.AppendUint(append(b, fastcbor.Array|4), w.Version)
 	b = fastcbor.AppendBytes(append(b, fastcbor.Array|2), w.Header.Header)
 	b = fastcbor.AppendHead(fastcbor.AppendBytes(b, w.Header.Signature), fastcbor.Array, uint64(len(w.Txs)))
 	for i := range w.Txs {
 		b = w.Txs[i].append(b)
 	}
-	return b
+	return fastcbor.AppendBytes(b, w.Opening)
 }
 
 // size returns the length of the block's encoding.
@@ -42,7 +42,7 @@ func (w *blockWire) size() int {
 	for i := range w.Txs {
 		n += w.Txs[i].size()
 	}
-	return n
+	return n + bstrSize(len(w.Opening))
 }
 
 // append appends the encoding of l without the enclosing entryWire.

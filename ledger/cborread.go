@@ -120,11 +120,12 @@ func (w *blockWire) read(r *fastcbor.Reader) {
 	for i := range w.Txs {
 		w.Txs[i].read(r)
 	}
+	w.Opening = r.Bytes()
 }
 
 func (w *blockWire) DecodeCanonical(data []byte) bool {
 	r := fastcbor.Reader{Rest: data}
-	r.Expect(fastcbor.Array | 3)
+	r.Expect(fastcbor.Array | 4)
 	w.read(&r)
 	return r.Done()
 }

@@ -251,6 +251,7 @@ func TestBlockForm(t *testing.T) {
 		return []any{s.Header, s.Signature}
 	}
 	same := raw(func(*ledger.Header) {})
+	block := func(version int, header, txs any) []byte { return ledger.Encode([]any{version, header, txs, []byte{}}) }
 	many := make([]any, ledger.MaxOperations+1)
 	for i := range many {
 		many[i] = sub
@@ -260,16 +261,18 @@ func TestBlockForm(t *testing.T) {
 		want reason.Code
 		raw  []byte
 	}{
-		{"version", reason.Malformed, ledger.Encode([]any{2, same, []any{sub}})},
-		{"no transactions", reason.Malformed, ledger.Encode([]any{1, same, []any{}})},
-		{"null transactions", reason.Malformed, ledger.Encode([]any{1, same, nil})},
-		{"too many transactions", reason.TooLarge, ledger.Encode([]any{1, same, many})},
-		{"twice", reason.Malformed, ledger.Encode([]any{1, same, []any{sub, sub}})},
-		{"payload hash", reason.Malformed, ledger.Encode([]any{1, raw(func(c *ledger.Header) { c.Payload[0] ^= 1 }), []any{sub}})},
-		{"header version", reason.Malformed, ledger.Encode([]any{1, raw(func(c *ledger.Header) { c.Version = 3 }), []any{sub}})},
-		{"short signature", reason.Malformed, ledger.Encode([]any{1, []any{same[0], make([]byte, 63)}, []any{sub}})},
-		{"header not canonical", reason.Malformed, ledger.Encode([]any{1, []any{append([]byte{0xb8, 9}, same[0].([]byte)[1:]...), same[1]}, []any{sub}})},
-		{"body", reason.BodyMismatch, ledger.Encode([]any{1, same, []any{[]any{1, e.sub.Envelope, [][]byte{{1}}}}})},
+		{"version", reason.Malformed, block(2, same, []any{sub})},
+		{"three parts", reason.Malformed, ledger.Encode([]any{1, same, []any{sub}})},
+		{"null opening", reason.Malformed, ledger.Encode([]any{1, same, []any{sub}, nil})},
+		{"no transactions", reason.Malformed, block(1, same, []any{})},
+		{"null transactions", reason.Malformed, block(1, same, nil)},
+		{"too many transactions", reason.TooLarge, block(1, same, many)},
+		{"twice", reason.Malformed, block(1, same, []any{sub, sub})},
+		{"payload hash", reason.Malformed, block(1, raw(func(c *ledger.Header) { c.Payload[0] ^= 1 }), []any{sub})},
+		{"header version", reason.Malformed, block(1, raw(func(c *ledger.Header) { c.Version = 3 }), []any{sub})},
+		{"short signature", reason.Malformed, block(1, []any{same[0], make([]byte, 63)}, []any{sub})},
+		{"header not canonical", reason.Malformed, block(1, []any{append([]byte{0xb8, 9}, same[0].([]byte)[1:]...), same[1]}, []any{sub})},
+		{"body", reason.BodyMismatch, block(1, same, []any{[]any{1, e.sub.Envelope, [][]byte{{1}}}})},
 		{"trailing byte", reason.Malformed, append(bytes.Clone(e.block1), 0)},
 		{"too large", reason.TooLarge, make([]byte, ledger.MaxBlock+1)},
 	} {

@@ -91,7 +91,7 @@ func randomBlock(r *rand.Rand) (tx Tx, env envelope, b blockWire) {
 	for range r.IntN(4) {
 		env.Signatures = append(env.Signatures, coseSignature{Protected: octets(), Signature: octets()})
 	}
-	b = blockWire{Version: number(), Header: SignedHeader{Header: octets(), Signature: octets()}}
+	b = blockWire{Version: number(), Header: SignedHeader{Header: octets(), Signature: octets()}, Opening: octets()}
 	for range 1 + r.IntN(3) {
 		w := submissionWire{Version: number(), Envelope: octets()}
 		for range r.IntN(4) {

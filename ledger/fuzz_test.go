@@ -225,28 +225,10 @@ func FuzzParseContradiction(f *testing.F) {
 	})
 }
 
-func FuzzParseProvenChain(f *testing.F) {
-	c := ledgertest.Bootstrap(7, 4)
-	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
-	seed(f, c.ProvenChain(links, c.Set).Encode(), (&ledger.MemberChain{Version: 1, Links: links}).Encode())
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		way, err := ledger.ParseProvenChain(raw)
-		if err != nil {
-			return
-		}
-		if old, err := ledger.ParseMemberChain(raw); err == nil {
-			if len(way.Epoch) > 0 || len(way.Links) != len(old.Links) {
-				t.Error("a chain without an epoch parses differently")
-			}
-			return
-		}
-		sameBytes(t, way.Encode(), raw)
-	})
-}
-
 func FuzzParseMemberChain(f *testing.F) {
 	c := ledgertest.Bootstrap(7, 4)
-	seed(f, (&ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{{Document: ledger.Encode(c.Set)}}}).Encode())
+	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set)}}
+	seed(f, c.ProvenChain(links, c.Set).Encode(), (&ledger.MemberChain{Version: 1, Links: links}).Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		chain, err := ledger.ParseMemberChain(raw)
 		if err != nil {

@@ -50,15 +50,9 @@ type MemberChain struct {
 	_       struct{} `cbor:",toarray"`
 	Version uint64   // 1
 	Links   []MemberSetLink
-}
-
-// A ProvenChain is a chain of member sets for offline verifiers. Signatures on a document do not prove that it ever
-// took effect, so the chain includes the receipt of an epoch that names the last document.
-type ProvenChain struct {
-	_       struct{} `cbor:",toarray"`
-	Version uint64   // 2
-	Links   []MemberSetLink
-	Epoch   []byte // receipt of the epoch; empty if there is only one link
+	// Epoch is the receipt of an epoch that names the last document. A verifier needs it to follow more than one link,
+	// because signatures do not prove that a document ever took effect. It is empty in messages between members.
+	Epoch []byte
 }
 
 // MaxMemberChain is the maximum size of an encoded chain, in bytes. MaxMemberLinks is the maximum number of its links.
@@ -80,28 +74,6 @@ func ParseMemberChain(raw []byte) (*MemberChain, error) {
 		return nil, err
 	}
 	if c.Version != 1 || len(c.Links) == 0 || len(c.Links) > MaxMemberLinks {
-		return nil, fmt.Errorf("invalid chain: version %d with %d member sets", c.Version, len(c.Links))
-	}
-	return &c, nil
-}
-
-// Encode returns the chain's bytes.
-func (c *ProvenChain) Encode() []byte { return Encode(c) }
-
-// ParseProvenChain decodes a ProvenChain without verifying it. It also accepts an encoded [MemberChain], and then
-// returns a chain with an empty Epoch.
-func ParseProvenChain(raw []byte) (*ProvenChain, error) {
-	if old, err := ParseMemberChain(raw); err == nil {
-		return &ProvenChain{Version: 2, Links: old.Links, Epoch: []byte{}}, nil
-	}
-	if len(raw) > MaxMemberChain {
-		return nil, fmt.Errorf("a chain of %d bytes, at most %d", len(raw), MaxMemberChain)
-	}
-	var c ProvenChain
-	if err := Decode(raw, &c); err != nil {
-		return nil, err
-	}
-	if c.Version != 2 || len(c.Links) == 0 || len(c.Links) > MaxMemberLinks {
 		return nil, fmt.Errorf("invalid chain: version %d with %d member sets", c.Version, len(c.Links))
 	}
 	return &c, nil

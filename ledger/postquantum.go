@@ -34,7 +34,7 @@ func (m *MemberSet) PolicyOfKind(postQuantum bool, log uint64, expires int64) *t
 	return p
 }
 
-// PostQuantumProofs is what [ProvenChain.Epoch] encodes in a chain for a post-quantum trust policy. Such a policy does
+// PostQuantumProofs is what [MemberChain.Epoch] encodes in a chain for a post-quantum trust policy. Such a policy does
 // not rely on the signatures in the links, because governance keys may be classical.
 //
 // It has one receipt for each link after the first. The receipt proves the first epoch that names the link's member

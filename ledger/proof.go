@@ -50,7 +50,7 @@ func ParseReceiptExtra(raw []byte) (*ReceiptExtra, error) {
 
 // SetMemberChain stores a chain of member sets in x, so that a verifier with an older trust policy can verify the
 // receipt.
-func (x *ReceiptExtra) SetMemberChain(way *ProvenChain) {
+func (x *ReceiptExtra) SetMemberChain(way *MemberChain) {
 	x.MemberSets = nil
 	for _, l := range way.Links {
 		x.MemberSets = append(x.MemberSets, Encode(l))
@@ -59,12 +59,12 @@ func (x *ReceiptExtra) SetMemberChain(way *ProvenChain) {
 }
 
 // MemberChain decodes the chain of member sets in x. It returns nil if there is none.
-func (x *ReceiptExtra) MemberChain() (*ProvenChain, error) {
+func (x *ReceiptExtra) MemberChain() (*MemberChain, error) {
 	if len(x.MemberSets) == 0 {
 		return nil, nil
 	}
 	last := len(x.MemberSets) - 1
-	out := &ProvenChain{Version: 2, Links: make([]MemberSetLink, last), Epoch: x.MemberSets[last]}
+	out := &MemberChain{Version: 1, Links: make([]MemberSetLink, last), Epoch: x.MemberSets[last]}
 	for i, raw := range x.MemberSets[:last] {
 		if err := Decode(raw, &out.Links[i]); err != nil {
 			return nil, err

@@ -181,7 +181,7 @@ func TestPostQuantumFollow(t *testing.T) {
 	follow := func(p *tlog.Policy, epoch []byte) (*verify.Trust, error) {
 		trust, err := verify.NewTrust(p, ledgertest.Start)
 		testkit.Check(t, err)
-		return trust.Follow(&ledger.ProvenChain{Version: 2, Links: links, Epoch: epoch})
+		return trust.Follow(&ledger.MemberChain{Version: 1, Links: links, Epoch: epoch})
 	}
 	for _, from := range sets {
 		got, err := follow(from.PolicyOfKind(true, 0, 0), proofs(first, second))
@@ -222,7 +222,7 @@ func FuzzPostQuantumProofs(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, epoch []byte) {
-		if _, err := trust.Follow(&ledger.ProvenChain{Version: 2, Links: links, Epoch: epoch}); err == nil {
+		if _, err := trust.Follow(&ledger.MemberChain{Version: 1, Links: links, Epoch: epoch}); err == nil {
 			t.Error("the policy followed the chain")
 		}
 	})

@@ -58,7 +58,7 @@ func (t *Trust) Usable(now time.Time) error {
 // still be withdrawn or fail afterwards. The chain's epoch must therefore name the last set, unless that is the policy
 // file's own set. A post-quantum policy needs that proof for every set, with the ML-DSA cosignatures of the set before;
 // see [ledger.PostQuantumProofs].
-func (t *Trust) Follow(way *ledger.ProvenChain) (*Trust, error) {
+func (t *Trust) Follow(way *ledger.MemberChain) (*Trust, error) {
 	next, err := t.FollowValidated(way.Links)
 	if err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func (t *Trust) Members() *ledger.MemberSet { return t.set }
 
 // Chain returns the chain that t followed, starting at the policy file's member set. An offline verifier with the same
 // policy file can pass it to [Trust.Follow].
-func (t *Trust) Chain() *ledger.ProvenChain {
-	return &ledger.ProvenChain{Version: 2, Links: t.links, Epoch: append([]byte{}, t.epoch...)}
+func (t *Trust) Chain() *ledger.MemberChain {
+	return &ledger.MemberChain{Version: 1, Links: t.links, Epoch: append([]byte{}, t.epoch...)}
 }
 
 // Verify implements [tlog.NoteVerifier] with the policy of the newest member set.

@@ -133,7 +133,7 @@ func TestTrustRefusals(t *testing.T) {
 		"one left out": {append(slices.Clone(links[:1]), links[2:]...), reason.MemberSetNotNext},
 		"unsigned":     {append(slices.Clone(links[:1]), ledger.MemberSetLink{Document: links[1].Document, Signatures: []ledger.MemberSignature{}}), reason.MemberSetSignatures},
 	} {
-		if _, err := trust.Follow(&ledger.ProvenChain{Links: x.links}); codeOf(err) != x.want {
+		if _, err := trust.Follow(&ledger.MemberChain{Links: x.links}); codeOf(err) != x.want {
 			t.Errorf("%s: %v, want %s", what, err, x.want)
 		}
 	}
@@ -142,7 +142,7 @@ func TestTrustRefusals(t *testing.T) {
 	if _, err := trust.Follow(c.ProvenChain(links[:4], sets[2])); err != nil {
 		t.Errorf("with the previous set's epoch: %v", err)
 	}
-	for what, way := range map[string]*ledger.ProvenChain{
+	for what, way := range map[string]*ledger.MemberChain{
 		"no epoch":                            {Links: links[:4]},
 		"a malformed epoch":                   {Links: links[:4], Epoch: []byte{1}},
 		"an epoch of another set":             {Links: links[:4], Epoch: c.ProvenChain(links[:3], sets[3]).Epoch},

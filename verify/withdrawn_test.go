@@ -44,7 +44,7 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 				t.Fatalf("want the signatures of both quorums: %v", err)
 			}
 			offer := func(epoch []byte) error {
-				way, err := ledger.ParseProvenChain((&ledger.ProvenChain{Version: 2, Links: links, Epoch: epoch}).Encode())
+				way, err := ledger.ParseMemberChain((&ledger.MemberChain{Version: 1, Links: links, Epoch: epoch}).Encode())
 				testkit.Check(t, err)
 				_, err = trust.Follow(way)
 				return err
@@ -56,11 +56,6 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 				if err := offer(epoch); codeOf(err) != reason.MemberSetNotCurrent {
 					t.Errorf("with %s: %v", what, err)
 				}
-			}
-			old, err := ledger.ParseProvenChain((&ledger.MemberChain{Version: 1, Links: links}).Encode())
-			testkit.Check(t, err)
-			if _, err := trust.Follow(old); codeOf(err) != reason.MemberSetNotCurrent {
-				t.Errorf("a chain in the old format, without an epoch: %v", err)
 			}
 		})
 	}

@@ -112,7 +112,7 @@ func (h *history) extendTrust(s *state.State) error {
 	if err != nil {
 		return err
 	}
-	t, err := h.trust[0].Follow(&ledger.ProvenChain{Version: 2, Links: s.MemberLinks(h.c.Set.Number), Epoch: epoch})
+	t, err := h.trust[0].Follow(&ledger.MemberChain{Version: 1, Links: s.MemberLinks(h.c.Set.Number), Epoch: epoch})
 	if err != nil {
 		return fmt.Errorf("following the member sets from genesis to height %d: %w", height, err)
 	}

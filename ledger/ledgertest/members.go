@@ -119,7 +119,7 @@ func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledg
 
 // ProvenChain returns a proven chain of member sets. Its proof is a log with a single epoch, which names the last
 // link's document and is cosigned by a quorum of the set by.
-func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.ProvenChain {
+func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.MemberChain {
 	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}), Signature: []byte{}}, ProtocolVersion: 1,
 		MemberSet: ledger.Sum(links[len(links)-1].Document), Unlogged: []ledger.Unlogged{}}
 	entry := epoch.Encode()
@@ -130,7 +130,7 @@ func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.Member
 		sigs = append(sigs, tlog.Cosign(cp, by.CosignerName(m.Name), 1, c.Key(c.nameOf(m, ledger.KeyCosigning))))
 	}
 	proof := tlog.Proof{Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}), Note: tlog.FormatNote(cp, sigs)}
-	return &ledger.ProvenChain{Version: 2, Links: links, Epoch: proof.Format()}
+	return &ledger.MemberChain{Version: 1, Links: links, Epoch: proof.Format()}
 }
 
 // governanceOf returns the name of a member's governance key.

@@ -14,29 +14,13 @@ import (
 // bundle is the content of one exchange message between members. It holds the sender's own cosignatures, and the
 // messages for sealing a log and opening the next, which any member may relay.
 type bundle struct {
+	_        struct{} `cbor:",toarray"`
+	Version  uint64   // 1; encode sets it
 	Notes    [][]byte // checkpoints with one cosignature each
 	Votes    [][]byte // ledger.VoteMessage
 	Seals    [][]byte // ledger.SealMessage
 	Openings [][]byte // ledger.OpeningMessage
 	Want     *uint64  // the log that the sender currently wants sealed, if any
-}
-
-// cosignatures is the wire format of a bundle that contains only cosignatures.
-type cosignatures struct {
-	_       struct{} `cbor:",toarray"`
-	Version uint64   // 1
-	Notes   [][]byte
-}
-
-// recoveries is the wire format of any other bundle.
-type recoveries struct {
-	_        struct{} `cbor:",toarray"`
-	Version  uint64   // 2
-	Notes    [][]byte
-	Votes    [][]byte
-	Seals    [][]byte
-	Openings [][]byte
-	Want     *uint64
 }
 
 // These limits apply to one message and to the queue for an unreachable peer. A full queue drops its oldest items.
@@ -60,9 +44,6 @@ func (b *bundle) lists() []struct {
 	}{{&b.Notes, maxNotes, maxNote}, {&b.Votes, maxVotes, ledger.MaxVoteMessage}, {&b.Seals, maxSeals, ledger.MaxSealMessage}, {&b.Openings, maxOpenings, ledger.MaxOpeningMessage}}
 }
 
-// plain reports whether the bundle contains only cosignatures.
-func (b *bundle) plain() bool { return len(b.Votes)+len(b.Seals)+len(b.Openings) == 0 && b.Want == nil }
-
 func (b *bundle) empty() bool { return len(b.Notes)+len(b.Votes)+len(b.Seals)+len(b.Openings) == 0 }
 
 // add appends the items of o, skipping duplicates. If a list exceeds its limit, add drops the oldest items.
@@ -78,36 +59,24 @@ func (b *bundle) add(o bundle) {
 	}
 }
 
-// encode returns the wire format. It uses the shorter version 1 when the bundle contains only cosignatures.
+// encode returns the wire format.
 func (b *bundle) encode() []byte {
-	list := func(l [][]byte) [][]byte { return append([][]byte{}, l...) }
-	if b.plain() {
-		return ledger.Encode(cosignatures{Version: 1, Notes: list(b.Notes)})
-	}
-	return ledger.Encode(recoveries{Version: 2, Notes: list(b.Notes), Votes: list(b.Votes), Seals: list(b.Seals), Openings: list(b.Openings), Want: b.Want})
+	versioned := *b
+	versioned.Version = 1
+	return ledger.Encode(versioned)
 }
 
-// parseBundle decodes a message of either version.
+// parseBundle decodes a message and checks its limits.
 func parseBundle(raw []byte) (*bundle, error) {
 	if len(raw) > maxMessage {
 		return nil, fmt.Errorf("a message of %d bytes, at most %d", len(raw), maxMessage)
 	}
 	b := &bundle{}
-	if len(raw) > 0 && raw[0] == 0x80|6 {
-		var m recoveries
-		if err := ledger.Decode(raw, &m); err != nil || m.Version != 2 {
-			return nil, errors.Join(fmt.Errorf("a message of version %d", m.Version), err)
-		}
-		b = &bundle{Notes: m.Notes, Votes: m.Votes, Seals: m.Seals, Openings: m.Openings, Want: m.Want}
-		if b.plain() {
-			return nil, errors.New("a message with only cosignatures must use version 1, not 2") // each bundle has exactly one encoding
-		}
-	} else {
-		var m cosignatures
-		if err := ledger.Decode(raw, &m); err != nil || m.Version != 1 {
-			return nil, errors.Join(fmt.Errorf("a message of version %d", m.Version), err)
-		}
-		b.Notes = m.Notes
+	if err := ledger.Decode(raw, b); err != nil {
+		return nil, fmt.Errorf("decoding a message: %w", err)
+	}
+	if b.Version != 1 {
+		return nil, fmt.Errorf("unsupported message version %d", b.Version)
 	}
 	for _, l := range b.lists() {
 		if len(*l.of) > l.most || slices.ContainsFunc(*l.of, func(x []byte) bool { return len(x) > l.size }) {

@@ -56,15 +56,15 @@ func TestBundleEncoding(t *testing.T) {
 		return out
 	}
 	for name, raw := range map[string][]byte{
-		"nothing":                            {},
-		"trailing bytes":                     append(bytes.Clone(good[3]), 0),
-		"version 2 without version 2 fields": ledger.Encode([]any{uint64(2), [][]byte{}, [][]byte{}, [][]byte{}, [][]byte{}, nil}),
-		"version 3":                          ledger.Encode([]any{uint64(3), [][]byte{}, [][]byte{}, [][]byte{}, [][]byte{}, uint64(1)}),
-		"too many openings":                  node.MakeBundle(nil, nil, nil, many(5, 8), nil),
-		"too many seals":                     node.MakeBundle(nil, nil, many(5, 8), nil, nil),
-		"oversized vote":                     node.MakeBundle(nil, many(1, ledger.MaxVoteMessage+1), nil, nil, nil),
-		"oversized opening":                  node.MakeBundle(nil, nil, nil, many(1, ledger.MaxOpeningMessage+1), nil),
-		"oversized message":                  make([]byte, node.MaxMessage+1),
+		"nothing":           {},
+		"trailing bytes":    append(bytes.Clone(good[3]), 0),
+		"missing fields":    ledger.Encode([]any{uint64(1), [][]byte{}}),
+		"version 3":         ledger.Encode([]any{uint64(3), [][]byte{}, [][]byte{}, [][]byte{}, [][]byte{}, uint64(1)}),
+		"too many openings": node.MakeBundle(nil, nil, nil, many(5, 8), nil),
+		"too many seals":    node.MakeBundle(nil, nil, many(5, 8), nil, nil),
+		"oversized vote":    node.MakeBundle(nil, many(1, ledger.MaxVoteMessage+1), nil, nil, nil),
+		"oversized opening": node.MakeBundle(nil, nil, nil, many(1, ledger.MaxOpeningMessage+1), nil),
+		"oversized message": make([]byte, node.MaxMessage+1),
 	} {
 		if _, inputs, err := node.ReadBundle(raw, cosigner); err == nil || inputs > 0 {
 			t.Errorf("%s: accepted with %d inputs", name, inputs)

@@ -451,11 +451,7 @@ func TestConflictingCosignatureIsStored(t *testing.T) {
 	}
 	other := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: ledger.Sum([]byte("another tree"))}
 	note := tlog.FormatNote(other, []tlog.Signature{tlog.Cosign(other, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning"))})
-	message := struct {
-		_       struct{} `cbor:",toarray"`
-		Version uint64
-		Notes   [][]byte
-	}{Version: 1, Notes: [][]byte{note}}
+	message := node.MakeBundle([][]byte{note}, nil, nil, nil, nil)
 	liar := c.As("ca-d")
 	post := func(to string, body []byte, want int) {
 		t.Helper()
@@ -468,16 +464,16 @@ func TestConflictingCosignatureIsStored(t *testing.T) {
 			t.Errorf("%s responded with %s", to, resp.Status)
 		}
 	}
-	post("ca-a", ledger.Encode(message), http.StatusOK)
+	post("ca-a", message, http.StatusOK)
 	kept, err := os.ReadFile(filepath.Join(c.Dir("ca-a"), layout.Evidence, fmt.Sprintf("ca-d-%d", head.Size)))
 	if err != nil || !bytes.Equal(kept, note) {
 		t.Errorf("the evidence file contains %q, %v", kept, err)
 	}
 	// The member rejects a cosignature in another member's name, a wrong version and a malformed message.
-	message.Notes[0] = tlog.FormatNote(other, []tlog.Signature{tlog.Cosign(other, c.C.Set.CosignerName("ca-c"), 1, c.C.Key("ca-c/cosigning"))})
-	post("ca-a", ledger.Encode(message), http.StatusBadRequest)
-	message.Version, message.Notes = 2, [][]byte{}
-	post("ca-a", ledger.Encode(message), http.StatusBadRequest)
+	foreign := tlog.Cosign(other, c.C.Set.CosignerName("ca-c"), 1, c.C.Key("ca-c/cosigning"))
+	note = tlog.FormatNote(other, []tlog.Signature{foreign})
+	post("ca-a", node.MakeBundle([][]byte{note}, nil, nil, nil, nil), http.StatusBadRequest)
+	post("ca-a", ledger.Encode([]any{2, []any{}, []any{}, []any{}, []any{}, nil}), http.StatusBadRequest)
 	post("ca-a", []byte("x"), http.StatusBadRequest)
 	c.publish("ca-a", 1)
 	c.publish("ca-b", 1)

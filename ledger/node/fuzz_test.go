@@ -24,8 +24,7 @@ func FuzzParseBundle(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// A version 2 message that needs no version 2 field is accepted, and encoded as version 1.
-		if again := b.encode(); !bytes.Equal(again, raw) && (raw[0] != 0x80|6 || again[0] != 0x80|2) {
+		if again := b.encode(); !bytes.Equal(again, raw) {
 			t.Errorf("%x was accepted, but encodes to %x", raw, again)
 		}
 		in, err := b.inputs(cosigner)

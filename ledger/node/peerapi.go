@@ -131,8 +131,8 @@ func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(
 // they start or recover.
 func (n *Node) peerLastCosignature(w http.ResponseWriter, r *http.Request) {
 	name := n.members().CosignerName(peer.Of(r.Context()))
-	answer, err := onLoop(r.Context(), n, func() (cosignatures, error) {
-		answer := cosignatures{Version: 1, Notes: [][]byte{}}
+	answer, err := onLoop(r.Context(), n, func() (bundle, error) {
+		var answer bundle
 		if cp, sig, ok := n.machine.Trace(name); ok {
 			answer.Notes = append(answer.Notes, tlog.FormatNote(cp, []tlog.Signature{sig}))
 		}
@@ -142,7 +142,7 @@ func (n *Node) peerLastCosignature(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
-	_, _ = w.Write(ledger.Encode(answer))
+	_, _ = w.Write(answer.encode())
 }
 
 // peerVoted returns, in decimal, the highest height at which this node has seen a vote of the requesting member.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -24,11 +25,7 @@ func TestBundlesPerPeerAreLimited(t *testing.T) {
 	}
 	cp := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: head.Root}
 	note := tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning"))})
-	bundle := ledger.Encode(struct {
-		_       struct{} `cbor:",toarray"`
-		Version uint64
-		Notes   [][]byte
-	}{Version: 1, Notes: [][]byte{note}})
+	bundle := node.MakeBundle([][]byte{note}, nil, nil, nil, nil)
 	greedy, answers, release := c.As("ca-d"), make(chan int), make(chan struct{})
 	c.Node("ca-a").Hang(release)
 	for range 5 {

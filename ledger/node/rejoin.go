@@ -9,7 +9,6 @@ import (
 	"strconv"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -202,8 +201,8 @@ func (n *Node) fetchOwnCosignature(ctx context.Context, peer string) (*commit.Si
 	if err != nil {
 		return nil, err
 	}
-	var msg cosignatures
-	if err := ledger.Decode(raw, &msg); err != nil || msg.Version != 1 || len(msg.Notes) > 1 {
+	msg, err := parseBundle(raw)
+	if err != nil || len(msg.Notes) > 1 {
 		return nil, errors.Join(errors.New("the peer's response has an unsupported format"), err)
 	}
 	if len(msg.Notes) == 0 {

@@ -106,7 +106,7 @@ func startWithWithdrawnChange(t *testing.T, edit func(*ledger.MemberSet), away f
 	c.Impersonate("ca-a", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/peer/1/trace": // reports no earlier cosignature
-			_, _ = w.Write(ledger.Encode([]any{1, []any{}}))
+			_, _ = w.Write(node.MakeBundle(nil, nil, nil, nil, nil))
 		case "/peer/1/members":
 			_, _ = w.Write(chain.Encode())
 			shown <- struct{}{}

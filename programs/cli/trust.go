@@ -131,7 +131,7 @@ func followFile(t *verify.Trust, members string) (*verify.Trust, error) {
 	if err != nil {
 		return nil, err
 	}
-	way, err := ledger.ParseProvenChain(raw)
+	way, err := ledger.ParseMemberChain(raw)
 	if err != nil {
 		return nil, input.Usage(fmt.Errorf("%s: %w", members, err))
 	}

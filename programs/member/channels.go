@@ -481,7 +481,7 @@ func (c *Channel) checkMembership(self, sets string) error {
 	if err != nil {
 		return err
 	}
-	chain, err := ledger.ParseProvenChain(raw)
+	chain, err := ledger.ParseMemberChain(raw)
 	if err != nil {
 		return fmt.Errorf("%s: %w", ChannelSets, err)
 	}

@@ -58,14 +58,14 @@ func (c lying) Write(p []byte) (int, error) {
 	out := slices.Clone(p)
 	for i := 0; i+8 < len(out); i++ {
 		// A Raft entry is a version byte and a block. Its length precedes it.
-		if out[i] != 1 || out[i+1] != 0x83 || out[i+2] != 1 || out[i+3] != 0x82 || i < 5 {
+		if out[i] != 1 || out[i+1] != 0x84 || out[i+2] != 1 || out[i+3] != 0x82 || i < 5 {
 			continue
 		}
 		for _, n := range []int{int(binary.BigEndian.Uint16(out[i-2:])), int(binary.BigEndian.Uint32(out[i-4:]))} {
 			if n < 100 || i+n > len(out) {
 				continue
 			}
-			if b, err := ledger.ParseBlock(slices.Clone(out[i+1 : i+n])); err == nil {
+			if b, err := ledger.ParseBlock(slices.Clone(out[i+1 : i+n])); err == nil && b.Opening == nil {
 				copy(out[i+1:i+n], c.l.rewrite(c.member, b, out[i+1:i+n]))
 				i += n - 1
 				break
