@@ -23,7 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Prefix is the path below which a node serves its consoles. A channel's console is at Prefix + "/" + its name.
+// Prefix is the path below which a node serves its console. The pages are at Prefix + "/" + the channel's name.
 const Prefix = "/console"
 
 // Health is what a node reports about itself and its peers on one channel.
@@ -42,8 +42,7 @@ type Config struct {
 	Contracts       api.Contracts
 	Index           *index.Index // the caller runs it
 	Health          func(context.Context) (Health, error)
-	Channels        func() []string // the channels that are served at the same address, and no others
-	Slots           *share.Slots    // limits the pages in progress
+	Slots           *share.Slots // limits the pages in progress
 	Now             func() time.Time
 	Logger          *slog.Logger
 }

@@ -19,7 +19,6 @@ type page struct {
 	Consortium string
 	Search     string // the text in the search box
 	Navigation []cell
-	Channels   []cell // empty if this address serves only one
 	Languages  []cell
 	Behind     string // a warning that the index is behind the log
 	Footer     string

@@ -53,11 +53,6 @@ func newRequest(c *console, req *http.Request) *request {
 		{"organisations", "Organisations"}, {"namespaces", "Namespaces"}, {"cas", "CAs"}, {"proposals", "Proposals"}, {"contracts", "Contracts"}} {
 		r.Navigation = append(r.Navigation, text(r.T(item.Label)).to(c.base+"/"+item.Value).currentIf(item.Value == area))
 	}
-	if channels := c.Channels(); len(channels) > 1 {
-		for _, name := range channels {
-			r.Channels = append(r.Channels, text(name).to(Prefix+"/"+name+"/").currentIf(name == c.Channel))
-		}
-	}
 	for _, item := range []option{{english, "EN"}, {chinese, "中文"}} {
 		r.Languages = append(r.Languages, text(item.Label).to(r.with("lang", item.Value)).currentIf(item.Value == r.Language))
 	}

@@ -30,9 +30,8 @@ type GenesisConfig struct {
 
 // A GenesisMember is an initial member. GenesisConfig.Organisations must contain an organisation with the same name.
 type GenesisMember struct {
-	Name   string
-	Number uint64            // must be ascending; 0 means the position in the list, counted from 1
-	Keys   map[uint64][]byte // purpose -> SPKI
+	Name string
+	Keys map[uint64][]byte // purpose -> SPKI
 }
 
 // GenesisNamespace is a namespace and the name of its owner.
@@ -86,11 +85,7 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 	}
 	set := MemberSet{Version: 1, Consortium: f.Consortium, Channel: f.Channel, Number: 1, Quorum: f.Quorum}
 	for i, m := range f.Members {
-		number := m.Number
-		if number == 0 {
-			number = uint64(i + 1)
-		}
-		set.Members = append(set.Members, Member{Number: number, Name: m.Name, Org: orgs[m.Name], Keys: m.Keys})
+		set.Members = append(set.Members, Member{Number: uint64(i + 1), Name: m.Name, Org: orgs[m.Name], Keys: m.Keys})
 	}
 	if err := set.check(); err != nil {
 		return nil, fmt.Errorf("building the genesis block: %w", err)

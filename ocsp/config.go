@@ -159,16 +159,3 @@ func New(cfg Config) (*Responder, error) {
 		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }
-
-// singleSourceCacheSize is the cache size of a responder that Apart returns. It is small because the clients of such a
-// responder request proofs, which are never cached.
-const singleSourceCacheSize = 1 << 10
-
-// ForSource returns a responder that answers only from source and is mounted at r's prefix followed by below. It shares r's
-// key, limits and counters.
-func (r *Responder) ForSource(source Source, below string) *Responder {
-	cfg := r.cfg
-	cfg.Source, cfg.Prefix = source, cfg.Prefix+below
-	return &Responder{cfg: cfg, signer: r.signer, own: r.own, configured: r.configured, certificate: r.certificate,
-		answers: newAnswerCache(singleSourceCacheSize, r.signer.algorithm.size), recent: newResponseCache(), unknowns: r.unknowns, provers: r.provers, signQueue: r.signQueue}
-}

@@ -35,7 +35,7 @@ func (r *Responder) describe(ctx context.Context, certificate []byte) (string, e
 	description := unknownText
 	for _, bits := range r.issuerKeys(certificate, parts) {
 		id := CertID{Hash: crypto.SHA256, IssuerNameHash: digest(crypto.SHA256, parts.issuer), IssuerKeyHash: digest(crypto.SHA256, bits), Serial: parts.serial}
-		status, m, err := r.readStatus(ctx, &id, noIndex, m)
+		status, err := r.readStatus(ctx, &id, noIndex)
 		if err != nil {
 			return "", err
 		}

@@ -124,7 +124,7 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 		if !slices.Contains(data.certificates, cert) {
 			data.certificates = append(data.certificates, cert)
 		}
-		status, m, err := r.lookup(ctx, id, m)
+		status, err := r.lookup(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -150,15 +150,15 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 
 // lookup is like readStatus, but caches the certificate's log index. Later answers that cannot be cached then skip the
 // CertID lookup.
-func (r *Responder) lookup(ctx context.Context, id *CertID, m snapshot) (CertStatus, snapshot, error) {
+func (r *Responder) lookup(ctx context.Context, id *CertID) (CertStatus, error) {
 	key := certKey(sha256.Sum256(id.Raw))
 	shard := r.answers.shard(&key)
 	index, known := r.answers.logIndex(shard, &key)
-	status, m, err := r.readStatus(ctx, id, index, m)
+	status, err := r.readStatus(ctx, id, index)
 	if err == nil && status.Known && !known {
 		r.answers.put(shard, &key, cachedAnswer{logIndex: status.LogIndex}, nil)
 	}
-	return status, m, err
+	return status, err
 }
 
 // answerOne answers a request about one certificate that has no nonce and asks for no proofs. It uses the answer cache,
@@ -180,7 +180,7 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 	if ok {
 		index = k.logIndex
 	}
-	status, m, err := r.readStatus(ctx, id, index, m)
+	status, err := r.readStatus(ctx, id, index)
 	if err != nil {
 		return err
 	}
@@ -276,26 +276,16 @@ func (r *Responder) at(fresh time.Time, m snapshot) (snapshot, error) {
 	return m, nil
 }
 
-// readStatus reads a certificate's status. index is its cached log index, or noIndex. The returned snapshot is m,
-// unless the source dates each status separately.
-func (r *Responder) readStatus(ctx context.Context, id *CertID, index uint64, m snapshot) (CertStatus, snapshot, error) {
-	var s CertStatus
-	var err error
-	if source, ok := r.cfg.Source.(datedSource); ok {
-		var fresh time.Time
-		if s, fresh, err = source.DatedStatus(ctx, *id, index); err == nil {
-			m, err = r.at(fresh, m)
-		}
-	} else {
-		s, err = statusAt(ctx, r.cfg.Source, *id, index)
-	}
+// readStatus reads a certificate's status. index is its cached log index, or noIndex.
+func (r *Responder) readStatus(ctx context.Context, id *CertID, index uint64) (CertStatus, error) {
+	s, err := statusAt(ctx, r.cfg.Source, *id, index)
 	if err == nil {
 		s, err = r.normalize(s)
 	}
 	if err != nil {
-		return CertStatus{}, m, fmt.Errorf("reading a status: %w", err)
+		return CertStatus{}, fmt.Errorf("reading a status: %w", err)
 	}
-	return s, m, nil
+	return s, nil
 }
 
 // normalize returns s in canonical form. If a revocation has an invalid reason or time, normalize replaces that detail

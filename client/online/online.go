@@ -343,8 +343,7 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 type Question struct {
 	Certificate []byte // DER
 	Issuer      []byte // DER certificate of the issuing CA; nil if Certificate is self-issued
-	// Channel is the name of the channel to query. If it is empty, the node returns the worst status among all its
-	// channels, with the proofs from that channel.
+	// Channel is the name of the channel to query. If it is empty, the node answers for whichever channel it runs.
 	Channel string
 }
 
@@ -371,7 +370,7 @@ func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]b
 	if err = errNotFound; q.Channel != "" {
 		raw, err = post(ctx, client, node+"/ocsp/"+q.Channel, req.Raw)
 	}
-	if errors.Is(err, errNotFound) { // fall back to the endpoint for all channels
+	if errors.Is(err, errNotFound) { // The responder may not know channels by name.
 		raw, err = post(ctx, client, node+"/ocsp", req.Raw)
 	}
 	if err != nil {

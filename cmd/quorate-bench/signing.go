@@ -70,7 +70,7 @@ func (b *ocspBench) signed(requests [][]byte) (sides [2]loaded, err error) {
 	if err != nil {
 		return sides, err
 	}
-	handler := b.running[0].Listeners.All[0]
+	handler := b.running[0]
 	if sides[0], err = onAllCores(len(asked), func(i int) error {
 		w := &sink{header: http.Header{}}
 		handler.ServeHTTP(w, asked[i])

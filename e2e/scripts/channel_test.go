@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +20,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/peer"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -84,28 +82,19 @@ func scriptHides(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// asks NAME ADDRESS MEMBER GENESIS connects to MEMBER's peer address with the TLS key of member NAME of the consortium
-// in q. It requests the checkpoint of the channel that GENESIS starts. MEMBER must answer, or with "!" must not.
+// asks KEY ADDRESS MEMBER GENESIS connects to MEMBER's peer address with the TLS key in the file KEY. It requests the
+// checkpoint of the channel that GENESIS starts. MEMBER must answer, or with "!" must not.
 func scriptAsks(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 4 {
-		ts.Fatalf("usage: asks NAME ADDRESS MEMBER GENESIS")
+		ts.Fatalf("usage: asks KEY ADDRESS MEMBER GENESIS")
 	}
 	name, address, target := args[0], args[1], args[2]
-	read := func(path string) *member.Channel {
-		raw, err := os.ReadFile(ts.MkAbs(path))
-		ts.Check(err)
-		c, err := member.NewChannelOf(raw)
-		ts.Check(err)
-		return c
-	}
-	first, of := read("q/"+bootstrap.GenesisName), read(args[3])
-	if !slices.Contains(of.Set.Names(), name) {
-		of.Set.Members = append(of.Set.Members, first.Set.Members[slices.Index(first.Set.Names(), name)])
-	}
-	key, err := ca.ReadSigner(ts.MkAbs("q/orgs/" + name + "/tls.key"))
+	of, err := member.ReadGenesis(ts.MkAbs(args[3]))
 	ts.Check(err)
-	n, err := peer.New(peer.Config{Members: of.Set, Self: name, Key: key, Addresses: map[string]string{target: address}, Now: time.Now,
-		Log: slog.New(slog.DiscardHandler), Tag: ledger.Sum(of.GenesisBlock)})
+	key, err := ca.ReadSigner(ts.MkAbs(name))
+	ts.Check(err)
+	n, err := peer.New(peer.Config{Members: of.Set, Self: "client", Key: key,
+		Addresses: map[string]string{target: address}, Now: time.Now, Log: slog.New(slog.DiscardHandler)})
 	ts.Check(err)
 	defer n.Close()
 	resp, err := n.Client().Get("http://" + target + "/peer/1/checkpoint")

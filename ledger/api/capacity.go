@@ -25,8 +25,8 @@ const (
 	maxBundles     = 32  // entry bundles, of at most 16 MiB each; a log reader needs only a few at a time
 )
 
-// Capacity has the concurrency slots for each kind of request. A node has one Capacity, because its channels share its
-// memory and processors.
+// Capacity has the concurrency slots for each kind of request. A node keeps one Capacity when it replaces its
+// handler.
 type Capacity struct {
 	bodies, urgent, dryRuns, batches, snapshots, updates, pages, delegations, bundles, followers, queries *share.Slots
 

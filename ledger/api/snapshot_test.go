@@ -84,17 +84,14 @@ type epochs struct {
 
 func (e epochs) Snapshot(context.Context) ([]byte, error) { return e.snapshot(), nil }
 
-// withEpochs returns a node with the two channels main and other.
+// withEpochs returns the API of a node that has only snapshots.
 func withEpochs(snapshot func() []byte) http.Handler {
-	mux, capacity := http.NewServeMux(), api.NewCapacity(0)
-	for _, channel := range []string{"main", "other"} {
-		mux.Handle("/v1/"+channel+"/", api.New(api.Config{Channel: channel, Capacity: capacity, Epochs: epochs{snapshot: snapshot}, Logger: slog.New(slog.DiscardHandler)}))
-	}
-	return mux
+	log := slog.New(slog.DiscardHandler)
+	return api.New(api.Config{Channel: "main", Epochs: epochs{snapshot: snapshot}, Logger: log})
 }
 
 // TestSnapshotConcurrencyLimit checks that a client downloads one snapshot at a time, and that a node serves four
-// across all channels. Other clients queue for as long as a snapshot of ten million entries may take.
+// in all. Other clients queue for as long as a snapshot of ten million entries may take.
 func TestSnapshotConcurrencyLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leave := make(chan struct{})
@@ -108,13 +105,13 @@ func TestSnapshotConcurrencyLimit(t *testing.T) {
 			served = append(served, askAs(t, h, client, http.MethodGet, "/v1/main/snapshot", ""))
 		}
 		for client, want := range map[int]reason.Code{0: reason.RateLimited, 4: reason.Busy} {
-			resp := <-askAs(t, h, client, http.MethodGet, "/v1/other/snapshot", "")
+			resp := <-askAs(t, h, client, http.MethodGet, "/v1/main/snapshot", "")
 			e := problem.Read(resp)
 			if code, _ := reason.CodeOf(e); code != want || resp.Header.Get("Retry-After") == "" {
 				t.Errorf("the fifth request, from client %d: %s, %v; want %v", client, resp.Status, e, want)
 			}
 		}
-		served = append(served, askAs(t, h, 4, http.MethodGet, "/v1/other/snapshot", ""))
+		served = append(served, askAs(t, h, 4, http.MethodGet, "/v1/main/snapshot", ""))
 		time.Sleep(58 * time.Second)
 		if len(served[4]) > 0 {
 			t.Fatalf("a queued request got %s", (<-served[4]).Status)

@@ -69,8 +69,8 @@ func (n *Node) onNewest(ctx context.Context, f func(*state.State) error) error {
 		return err
 	}
 	defer t.release()
-	n.cfg.Executions.mu.RLock()
-	defer n.cfg.Executions.mu.RUnlock()
+	n.lastAttempt.RLock()
+	defer n.lastAttempt.RUnlock()
 	return f(t.headState(ctx))
 }
 
@@ -84,8 +84,8 @@ func (n *Node) onFinal(ctx context.Context, f func(snapshot) error) error {
 	if refusal := n.checkCurrent(v.head); refusal != nil { // The results do not say how old they are.
 		return refusal
 	}
-	n.cfg.Executions.mu.RLock()
-	defer n.cfg.Executions.mu.RUnlock()
+	n.lastAttempt.RLock()
+	defer n.lastAttempt.RUnlock()
 	return f(snapshot{ctx, v})
 }
 

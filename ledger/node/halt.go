@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -25,10 +24,6 @@ import (
 
 // maxAttempts is the number of times that a node begins a block before it halts.
 const maxAttempts = 2
-
-// An ExecutionLock is shared by the nodes of one process. While one of them makes its last attempt at a block, the
-// others run no blocks or contracts, so that a crash is blamed on the channel that caused it.
-type ExecutionLock struct{ mu sync.RWMutex }
 
 // attempts tracks the execution of blocks. The loop owns it.
 type attempts struct {
@@ -98,17 +93,16 @@ func (n *Node) execute(parent *state.State, b *ledger.Block) (*state.Executed, e
 		n.attempts.waiting = b
 		return nil, commit.ErrDeferred
 	}
-	last, lock := now.Count == maxAttempts, n.cfg.Executions.mu.RLocker()
+	last := now.Count == maxAttempts
 	if last {
 		n.cfg.Log.Warn("the node stopped while it executed this block, and tries once more", "height", now.Height)
-		lock = &n.cfg.Executions.mu
+		n.lastAttempt.Lock()
+		defer n.lastAttempt.Unlock()
 		watch.Running = func(id ledger.Hash) error {
 			now.Transaction = id
 			return n.attempts.write(now, true)
 		}
 	}
-	lock.Lock()
-	defer lock.Unlock()
 	if err := n.attempts.write(now, last || !n.attempts.synced); err != nil {
 		return nil, err
 	}

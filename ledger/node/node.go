@@ -67,7 +67,7 @@ type Config struct {
 
 	// Network and Listen are nil in a single-member consortium.
 	Network *peer.Network // connections to the other members; the node serves and closes it
-	Listen  net.Listener  // listener for peers; nil uses the network's shared port
+	Listen  net.Listener  // listener for peers
 	// Heartbeat is how long a member waits without hearing from the leader before it starts an election. The default is
 	// 1 s.
 	Heartbeat time.Duration
@@ -98,9 +98,6 @@ type Config struct {
 
 	Resign time.Duration // interval for renewing the last cosignature; default 30 s
 	Tick   time.Duration // interval for periodic work; default 1 s
-
-	// Executions must be the same for all nodes of a process. It may be nil if there is only one.
-	Executions *ExecutionLock
 
 	// WrapExchange wraps the transport for requests to peers, so that tests can alter them.
 	WrapExchange func(http.RoundTripper) http.RoundTripper
@@ -166,6 +163,10 @@ type Node struct {
 	// cosignTimes holds each member's last cosignature time. It is a copy, so that Health can read it while a hung disk
 	// blocks the loop.
 	cosignTimes atomic.Pointer[map[string]uint64]
+
+	// lastAttempt is locked during the last attempt at a block, and read-locked by dry runs and queries. A crash that
+	// one of those causes is then never blamed on a transaction.
+	lastAttempt sync.RWMutex
 
 	// exchange and serving are nil in a single-member consortium.
 	exchange *exchange
@@ -255,9 +256,6 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if cfg.Resign == 0 {
 		cfg.Resign = 30 * time.Second
-	}
-	if cfg.Executions == nil {
-		cfg.Executions = new(ExecutionLock)
 	}
 	if cfg.Tick == 0 {
 		cfg.Tick = time.Second

@@ -1,10 +1,10 @@
 // Package peer connects the members of a consortium with mutual TLS 1.3, without a CA. It identifies a peer by
-// comparing its TLS public key, byte for byte, with the keys in the member set. One TCP port carries several protocols
-// and channels, selected by ALPN.
+// comparing its TLS public key, byte for byte, with the keys in the member set. One TCP port carries several protocols,
+// selected by ALPN.
 //
-// Both ends of every connection have proved possession of their member's key, for the requested protocol and channel.
-// Network.Close closes all connections. The package never trusts an address or a name in a certificate, never answers
-// an unidentified peer, and never accepts a member of one channel as a member of another.
+// Both ends of every connection have proved possession of their member's key, for the requested protocol.
+// Network.Close closes all connections. The package never trusts an address or a name in a certificate, and never
+// answers an unidentified peer.
 package peer
 
 import (
@@ -25,7 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// These are the ALPN protocol names. If a channel has a Config.Tag, its names end in "/" and the tag's 64 hex digits.
+// These are the ALPN protocol names.
 const (
 	Raft     = "quorate-raft/1" // the orderer of log 0; see RaftOf for later logs
 	Exchange = "quorate-peer/1" // carries HTTP/1.1
@@ -60,13 +60,6 @@ type Config struct {
 	Addresses map[string]string // member name -> host:port where it listens for peers; Self may be missing
 	Now       func() time.Time  // required
 	Log       *slog.Logger      // required
-
-	// Tag distinguishes this channel from others that share a Port. It is the hash of the genesis block, or zero for
-	// the consortium's first channel. Members with different tags cannot connect to each other.
-	Tag ledger.Hash
-
-	// Port is an optional port that several channels share. Serve uses it when it is given no listener.
-	Port *Port
 }
 
 // Network manages this member's connections to the other members of one channel. It is safe for concurrent use.
@@ -77,12 +70,11 @@ type Network struct {
 	certs            map[string]tls.Certificate // certificates for this member's own keys, by SPKI
 	now              func() time.Time
 	log              *slog.Logger
-	suffix           string // appended to ALPN names
-	port             *Port  // nil if no port is shared
 	handshakeTimeout time.Duration
 	retiredKeyGrace  time.Duration
 	client           *http.Transport
 	unauthenticated  *http.Transport
+	refusals         logThrottle
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -97,7 +89,7 @@ type Network struct {
 	streams  map[string]*streams    // by ALPN name
 }
 
-// connInfo describes the other end of a connection. It is zero for a port and during a handshake.
+// connInfo describes the other end of a connection. It is zero for a listener and during a handshake.
 type connInfo struct {
 	key      string // SPKI of the peer's authenticated key
 	protocol string // ALPN name
@@ -111,10 +103,8 @@ func New(cfg Config) (*Network, error) {
 		return nil, errors.New("peer: members, key, clock and log are required")
 	}
 	n := &Network{self: cfg.Self, certs: map[string]tls.Certificate{}, addresses: maps.Clone(cfg.Addresses), excused: map[string]bool{cfg.Self: true},
-		now: cfg.Now, log: cfg.Log, port: cfg.Port, handshakeTimeout: handshakeTimeout, retiredKeyGrace: retiredKeyGrace, open: map[io.Closer]connInfo{}, streams: map[string]*streams{}}
-	if cfg.Tag != (ledger.Hash{}) {
-		n.suffix = fmt.Sprintf("/%x", cfg.Tag)
-	}
+		now: cfg.Now, log: cfg.Log, handshakeTimeout: handshakeTimeout, retiredKeyGrace: retiredKeyGrace,
+		open: map[io.Closer]connInfo{}, streams: map[string]*streams{}}
 	for name, addr := range n.addresses {
 		if addr == "" {
 			delete(n.addresses, name)
@@ -207,7 +197,7 @@ func (n *Network) closeRetired() {
 	defer n.mu.Unlock()
 	for c, m := range n.open {
 		name := n.names[m.key]
-		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange+n.suffix) {
+		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange) {
 			continue
 		}
 		n.log.Info("closing a connection that uses a retired key", "peer", name, "protocol", m.protocol)
@@ -322,15 +312,14 @@ func (n *Network) dial(ctx context.Context, protocol, member string, proved bool
 		_ = raw.Close()
 		return nil, net.ErrClosed
 	}
-	wire := protocol + n.suffix
-	cfg := n.clientTLS(wire, key)
+	cfg := n.clientTLS(protocol, key)
 	if !proved {
 		cfg.VerifyConnection, key, member = nil, "", ""
 	}
 	c := &Conn{Conn: tls.Client(raw, cfg), peer: member, protocol: protocol, n: n, raw: raw}
 	err = c.HandshakeContext(ctx)
-	if got := c.ConnectionState().NegotiatedProtocol; err == nil && got != wire {
-		err = fmt.Errorf("it answers with protocol %q, not %q", got, wire)
+	if got := c.ConnectionState().NegotiatedProtocol; err == nil && got != protocol {
+		err = fmt.Errorf("it answers with protocol %q, not %q", got, protocol)
 	}
 	if err != nil {
 		_ = raw.Close()
@@ -340,7 +329,7 @@ func (n *Network) dial(ctx context.Context, protocol, member string, proved bool
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ctx.Err() == nil { // otherwise Close has already closed it
-		n.open[raw] = connInfo{key: key, protocol: wire}
+		n.open[raw] = connInfo{key: key, protocol: protocol}
 	}
 	return c, nil
 }

@@ -13,7 +13,9 @@ func TestAllowPending(t *testing.T) {
 	c := ledgertest.Bootstrap(3, 4)
 	s := newMembers(t, c, nil, "ca-a", "ca-d")
 	a, d := s[0], s[1]
-	if err := a.Follow(subset(c, c.Set.Channel, 3), nil); err != nil {
+	three := *c.Set
+	three.Members = three.Members[:3]
+	if err := a.Follow(&three, nil); err != nil {
 		t.Fatal(err)
 	}
 	at := map[string]map[*testMember]net.Listener{}

@@ -11,7 +11,7 @@ func TestRaftOf(t *testing.T) {
 	seen := map[string]bool{peer.Exchange: true}
 	for log := range uint64(20) {
 		name := peer.RaftOf(log)
-		if seen[name] || (name == peer.Raft) != (log == 0) || len(name) > 255-65 {
+		if seen[name] || (name == peer.Raft) != (log == 0) || len(name) > 255 {
 			t.Errorf("log %d: %q", log, name)
 		}
 		seen[name] = true

@@ -1,36 +1,94 @@
 package peer
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// Serve accepts connections on l, and takes ownership of it. If l is nil, it uses the shared Config.Port. It returns
-// nil after Close.
+// Serve accepts connections on l. It returns nil after Close. It takes ownership of l.
 func (n *Network) Serve(l net.Listener) error {
-	if l == nil {
-		if n.port == nil {
-			return errors.New("peer: neither a port nor a listener")
-		}
-		if err := n.port.Add(n); err != nil {
-			return err
-		}
-		<-n.ctx.Done()
+	var wg sync.WaitGroup
+	if !n.track(l) {
+		_ = l.Close()
 		return nil
 	}
-	p := NewPort(n.now, n.log)
-	p.handshakeTimeout = n.handshakeTimeout
-	if !n.track(p) {
-		_ = p.Close()
-		return p.Serve(l)
+	handshakes := share.NewConnections(allHandshakes) // the connections that are not authenticated yet
+	for {
+		raw, err := l.Accept()
+		switch t := interface{ Temporary() bool }(nil); {
+		case n.ctx.Err() != nil:
+			if err == nil {
+				_ = raw.Close()
+			}
+			wg.Wait()
+			return nil
+		case err == nil:
+		case errors.As(err, &t) && t.Temporary(): // for example, no file descriptors are left
+			n.log.Warn("accepting a peer", "err", err)
+			select {
+			case <-time.After(time.Second):
+			case <-n.ctx.Done():
+			}
+			continue
+		default:
+			n.forget(l)
+			_ = l.Close()
+			return fmt.Errorf("accepting peers: %w", err)
+		}
+		evict := func() { _ = raw.Close() } // Its handshake fails.
+		place, exceeded := handshakes.Add(share.Client(raw.RemoteAddr().String()), maxHandshakes, evict)
+		if exceeded != nil {
+			n.refused(raw, errors.New("too many handshakes at once; closing the oldest of the client that has most"))
+		}
+		wg.Go(func() { n.receive(raw, place.Remove) })
 	}
-	defer n.forget(p)
-	if err := p.Add(n); err != nil {
-		return err
+}
+
+// receive performs the handshake and passes the connection to its protocol's listener. It calls leave after the
+// handshake, so that a member's authenticated connection is never evicted.
+func (n *Network) receive(raw net.Conn, leave func()) {
+	c, s, err := n.handshake(raw)
+	leave()
+	if err != nil {
+		n.forget(raw)
+		if !errors.Is(err, net.ErrClosed) { // An eviction has been logged.
+			n.refused(raw, err)
+		}
+		_ = raw.Close()
+		return
 	}
-	return p.Serve(l)
+	t := time.NewTimer(n.handshakeTimeout)
+	defer t.Stop()
+	select {
+	case s.in <- c:
+		return
+	case <-t.C:
+		n.log.Warn("closing a peer's connection that was not accepted in time", "peer", c.peer, "protocol", c.protocol)
+	case <-s.quit:
+	case <-n.ctx.Done():
+	}
+	_ = c.Close()
+}
+
+// handshake authenticates the peer of an incoming connection.
+func (n *Network) handshake(raw net.Conn) (*Conn, *streams, error) {
+	if !n.track(raw) {
+		return nil, nil, net.ErrClosed
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, n.handshakeTimeout)
+	defer cancel()
+	tc := tls.Server(raw, n.serverTLS())
+	if err := tc.HandshakeContext(ctx); err != nil {
+		return nil, nil, fmt.Errorf("handshake: %w", err)
+	}
+	return n.accepted(raw, tc)
 }
 
 // accepted identifies the peer after a handshake, and returns the connection with the listener for its protocol.
@@ -64,4 +122,38 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	}
 	n.open[raw] = connInfo{key: key, protocol: cs.NegotiatedProtocol, from: peer}
 	return &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}, s, nil
+}
+
+// refused logs a rejected connection, at most once a minute per client and reason, and at most maxRefusals times a
+// minute. A future member may retry for days, and strangers must not fill the disk.
+func (n *Network) refused(raw net.Conn, err error) {
+	if n.ctx.Err() != nil {
+		return
+	}
+	remote := raw.RemoteAddr().String()
+	if allowed, unlogged := n.refusals.allow(share.Client(remote)+" "+err.Error(), n.now()); allowed {
+		n.log.Warn("refused a connection", "remote", remote, "err", err, "unlogged", unlogged)
+	}
+}
+
+// A logThrottle limits the log messages about rejected connections. Its zero value is ready for use.
+type logThrottle struct {
+	mu       sync.Mutex
+	minute   int64           // Unix minute of the last message
+	logged   map[string]bool // the messages that were logged in that minute
+	unlogged int
+}
+
+// allow reports whether a message may be logged, and how many were suppressed since the last one that was.
+func (t *logThrottle) allow(message string, now time.Time) (allowed bool, unlogged int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if minute := now.Unix() / 60; minute != t.minute || t.logged == nil {
+		t.minute, t.logged = minute, map[string]bool{}
+	}
+	allowed, unlogged = !t.logged[message] && len(t.logged) < maxRefusals, t.unlogged
+	if t.unlogged++; allowed {
+		t.logged[message], t.unlogged = true, 0
+	}
+	return allowed, unlogged
 }

@@ -114,7 +114,7 @@ func (n *Network) nameOf(cs tls.ConnectionState) (string, error) {
 	}
 	name, current := n.named(key)
 	switch {
-	case name != "" && !current && cs.NegotiatedProtocol != Exchange+n.suffix:
+	case name != "" && !current && cs.NegotiatedProtocol != Exchange:
 		return "", fmt.Errorf("key %s is not in the active member set", n.describe(key))
 	case name == "":
 		return "", fmt.Errorf("key %s does not belong to a member", n.describe(key))

@@ -2,12 +2,6 @@ package wire
 
 import "time"
 
-// HealthPage is the response to a health check. Its top level describes the first channel at the address.
-type HealthPage struct {
-	Health
-	Channels map[string]Health `json:"channels,omitempty"` // the other channels, by name
-}
-
 // Health is a node's report on its own state.
 type Health struct {
 	Channel   string        `json:"channel"`

@@ -207,14 +207,13 @@ func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 
 // KeySource says where the keys of a new channel come from.
 type KeySource struct {
-	Dir    string            // has one subdirectory for each organisation
-	Public bool              // read public keys (NAME.pub) and generate nothing
-	main   *ledger.MemberSet // if not nil, members use their keys from this set of the main channel, unless the channel is private
+	Dir    string // has one subdirectory for each organisation
+	Public bool   // read public keys (NAME.pub) and generate nothing
 }
 
 // Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
 // returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
-// are not available, because the source is public or names the main channel.
+// are not available, because the source is public.
 func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
 	f = &ledger.GenesisConfig{Consortium: g.Consortium, Channel: g.Channel, ProtocolVersion: ledger.NewestProtocolVersion,
 		Main: g.main, MainSet: g.mainSet, Private: g.Private}
@@ -246,16 +245,7 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledge
 			spki, _ := k.make(fmt.Sprintf("admin-%d.key", i+1), profile.P256)
 			org.AdminKeys = append(org.AdminKeys, spki)
 		}
-		switch member := org.Roles&ledger.RoleMember != 0; {
-		case !member:
-		case from.main != nil && !g.Private:
-			i := slices.Index(from.main.Names(), o.Name)
-			if i < 0 {
-				return nil, nil, nil, fmt.Errorf("organisation %q is not a member of the main channel, whose members are %v; set \"private\" to give it a node of its own", o.Name, from.main.Names())
-			}
-			row := from.main.Members[i]
-			f.Members = append(f.Members, ledger.GenesisMember{Name: row.Name, Number: row.Number, Keys: row.Keys})
-		default:
+		if org.Roles&ledger.RoleMember != 0 {
 			m, governance, blockKey := k.member(o.Name)
 			f.Members, gov = append(f.Members, m), append(gov, governance)
 			if block == nil {
@@ -283,7 +273,6 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledge
 		return nil, nil, nil, errors.New("no organisation has the role member; give it to at least one")
 	}
 	f.Quorum = uint64(2*len(f.Members)/3 + 1)
-	slices.SortStableFunc(f.Members, func(a, b ledger.GenesisMember) int { return int(a.Number) - int(b.Number) })
 	return f, gov, block, nil
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // Draft returns the unsigned genesis of an additional channel, from the genesis file at the path genesis. main and set
-// are the id and the member set of the main channel. The directory keys has a subdirectory with the public admin
+// are the id and the member set of the main channel. The directory keys has a subdirectory with the public
 // keys of each organisation.
 func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now time.Time) (*ledger.ChannelDraft, error) {
 	spec, err := input.ReadSmall(genesis, ledger.MaxSubmission)
@@ -32,7 +32,7 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
 	}
 	g.Within(main, set)
-	return g.draft(KeySource{Dir: keys, Public: true, main: set}, now)
+	return g.draft(KeySource{Dir: keys, Public: true}, now)
 }
 
 // DraftConsortium returns the validated draft for a genesis file and a directory of public keys.

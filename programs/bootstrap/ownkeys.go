@@ -32,11 +32,10 @@ func (dirs OwnKeys) CheckMember(m *ledger.Member) error {
 }
 
 // CheckSigner returns an error unless key is the governance key of a member in the draft, and the directories have every
-// key that the draft gives to that member. A public further channel takes the member's keys from the main channel, so only
-// the admin keys are checked there.
+// key that the draft gives to that member.
 func (dirs OwnKeys) CheckSigner(d *ledger.ChannelDraft, key ledger.Signer) error {
 	m, err := MemberOf(d.Members(), key)
-	if err == nil && (d.Main == ledger.Hash{} || d.Consortium().Private) {
+	if err == nil {
 		err = dirs.CheckMember(m)
 	}
 	if err != nil {

@@ -149,14 +149,14 @@ func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
 	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, replace the file with quorate channel proof", r.Proof, err)
 }
 
-// FetchHealth fetches a node's /readyz, which is unverified. below is "" for all channels, or "/NAME" for one.
-func FetchHealth(ctx context.Context, h *http.Client, node, below string) (*wire.HealthPage, error) {
+// FetchHealth fetches a node's /readyz, which is unverified. below is "", or "/NAME" to require that channel.
+func FetchHealth(ctx context.Context, h *http.Client, node, below string) (*wire.Health, error) {
 	// An unhealthy node sends the same page with status 503.
 	data, _, err := FetchPage(ctx, h, node, "/readyz"+below, 4<<20)
 	if err != nil {
 		return nil, err
 	}
-	var page wire.HealthPage
+	var page wire.Health
 	if err := json.Unmarshal(data, &page); err != nil {
 		return nil, fmt.Errorf("decoding the health report of %s: %w", client.RedactURL(node), err)
 	}

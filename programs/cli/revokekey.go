@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,8 +21,7 @@ const OthersWait = 5 * time.Second
 
 // KeyRevocationResult is one node's answer to a key that revokes itself.
 type KeyRevocationResult struct {
-	Node    string
-	Channel string // set if the node serves several channels
+	Node string
 	ledger.Verdict
 	Device string // a note if the device is proved to have moved to another key
 	Err    error
@@ -33,14 +31,6 @@ type KeyRevocationResult struct {
 func (w KeyRevocationResult) Took() bool {
 	// AlreadyRevoked implies compromise here.
 	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked)
-}
-
-// From returns the node's URL, with the channel if the node serves several.
-func (w KeyRevocationResult) From() string {
-	if w.Channel == "" {
-		return w.Node
-	}
-	return w.Node + " (channel " + w.Channel + ")"
 }
 
 // describeRekeyed is like [DescribeNewKey], but takes a key id, and looks at the key's unproven records too.
@@ -58,8 +48,8 @@ func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at 
 	return ""
 }
 
-// A KeyRevoker sends a key's revocation to one node, and calls report with the answer for each channel.
-type KeyRevoker func(ctx context.Context, report func(KeyRevocationResult))
+// A KeyRevoker sends a key's revocation to one node, and returns its answer.
+type KeyRevoker func(ctx context.Context) KeyRevocationResult
 
 // KeyRevokers returns one KeyRevoker for each node. Without a policy, the answers are not verified.
 func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyRevoker, err error) {
@@ -70,12 +60,12 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		}
 		nodes, err := c.PerNode()
 		for i, c := range nodes {
-			out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) {
+			out = append(out, func(ctx context.Context) KeyRevocationResult {
 				w := KeyRevocationResult{Node: client.RedactURL(r.Nodes[i])}
 				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
 					w.Device = describeRekeyed(ctx, c, key, w.LogIndex)
 				}
-				report(w)
+				return w
 			})
 		}
 		return out, err
@@ -90,51 +80,26 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		return nil, input.Usage(err)
 	}
 	for _, node := range r.Nodes {
-		out = append(out, func(ctx context.Context, report func(KeyRevocationResult)) { r.revokeOnChannels(ctx, node, of, report) })
+		out = append(out, func(ctx context.Context) KeyRevocationResult { return r.revokeUnverified(ctx, node, of) })
 	}
 	return out, nil
 }
 
-// revokeOnChannels sends the revocation to the channel that the flags name, or else to every channel that the node serves.
-// The finder of a leaked key may not know on which channel it is published.
-func (r *Remote) revokeOnChannels(ctx context.Context, node string, of *client.Compromise, report func(KeyRevocationResult)) {
-	names := []string{r.Channel}
-	if r.Channel == "" {
-		if served, err := servedAt(ctx, node); err == nil {
-			names = served
+// revokeUnverified sends the revocation to the channel that the flags name, or else to the one that the node runs. The
+// finder of a leaked key may not know that channel's name.
+func (r *Remote) revokeUnverified(ctx context.Context, node string, of *client.Compromise) KeyRevocationResult {
+	name := r.Channel
+	if name == "" {
+		if h, err := FetchHealth(ctx, outbound.Named(), node, ""); err == nil {
+			name = ChannelOf(h.Origin)
 		} // Otherwise use the client's default channel. A proxy may hide /readyz.
 	}
-	var all sync.WaitGroup
-	for _, name := range names {
-		all.Go(func() {
-			w := KeyRevocationResult{Node: client.RedactURL(node)}
-			if len(names) > 1 {
-				w.Channel = name
-			}
-			var c *client.Client
-			if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {
-				w.Verdict, w.Err = c.RevokeKey(ctx, of)
-			}
-			report(w)
-		})
+	w := KeyRevocationResult{Node: client.RedactURL(node)}
+	var c *client.Client
+	if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {
+		w.Verdict, w.Err = c.RevokeKey(ctx, of)
 	}
-	all.Wait()
-}
-
-// servedAt returns the channels that a node reports that it serves.
-func servedAt(ctx context.Context, node string) ([]string, error) {
-	h, err := FetchHealth(ctx, outbound.Named(), node, "")
-	if err != nil {
-		return nil, err
-	}
-	names := []string{ChannelOf(h.Origin)}
-	for name := range h.Channels {
-		names = append(names, name)
-	}
-	if slices.Contains(names, "") || len(names) > 1+ledger.MaxChannels {
-		return nil, errors.New("the node does not report its channels")
-	}
-	return names, nil
+	return w
 }
 
 // RevokeOnAllNodes runs all revokers concurrently and yields the answers as they arrive. It cancels the remaining ones
@@ -148,12 +113,10 @@ func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRe
 		var all sync.WaitGroup
 		for _, t := range revokers {
 			all.Go(func() {
-				t(ctx, func(w KeyRevocationResult) {
-					select {
-					case results <- w:
-					case <-gone: // The caller has stopped iterating.
-					}
-				})
+				select {
+				case results <- t(ctx):
+				case <-gone: // The caller has stopped iterating.
+				}
 			})
 		}
 		go func() {

@@ -47,7 +47,7 @@ type Consortium struct {
 	listen       map[string]net.Listener // peer listeners that no member has taken yet
 	addresses    map[string]string       // peer addresses, by member name
 	log          *slog.Logger
-	mainNodes    []record.Reader // for a private channel
+	mainNodes    []record.Reader // for a further channel
 
 	renewing   sync.Mutex      // guards responders and the file of responder certificates
 	responders []crypto.Signer // OCSP responder keys, in the order of the local members
@@ -225,7 +225,7 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 	}
 	return member.Start(ctx, member.MemberConfig{Name: m.Name, Data: filepath.Join(c.Dir, "nodes", m.Name), GenesisBlock: c.GenesisBlock, Keys: keys,
 		Certificate: func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
-		Listen:      listen, Channels: filepath.Join(c.Dir, member.ChannelsName, m.Name), Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log,
+		Listen:      listen, Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log,
 		Settings: settings, NoConsole: c.NoConsole, MainNodes: c.mainNodes})
 }
 

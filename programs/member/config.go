@@ -34,7 +34,7 @@ type Config struct {
 	// Member is this member's name. Only one node may run under a name at a time.
 	Member string `json:"member,omitempty"`
 
-	// Replica makes the node a replica. It then has no member, peers or further channels, and only responder.key in Keys.
+	// Replica makes the node a replica. It then has no member or peers, and only responder.key in Keys.
 	Replica *ReplicaConfig `json:"replica,omitempty"`
 
 	// Genesis is the path of the signed genesis block. It determines the consortium, so pin it with Channel.
@@ -70,11 +70,7 @@ type Config struct {
 	// can share one table. A sole member omits it.
 	Peers map[string]string `json:"peers,omitempty"`
 
-	// Channels is the directory in which "quorate channel join" creates a subdirectory for each further channel. By
-	// default the node runs no further channels. As with Data, never copy an old one back.
-	Channels string `json:"channels,omitempty"`
-
-	// MainNodes are the URLs of the main channel's nodes, from which a private channel's node relays proofs. MainChannel is
+	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs. MainChannel is
 	// that channel's name, by default "main".
 	MainNodes   []string `json:"main_nodes,omitempty"`
 	MainChannel string   `json:"main_channel,omitempty"`
@@ -129,7 +125,7 @@ func (c *Config) Check() error {
 		}
 		*f.value = filepath.Clean(c.Path(*f.value))
 	}
-	c.Channels, c.Log = c.Path(c.Channels), cmp.Or(c.Log, "warn")
+	c.Log = cmp.Or(c.Log, "warn")
 	type setting struct {
 		name  string
 		check func() error
@@ -145,7 +141,7 @@ func (c *Config) Check() error {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
 	}
-	return c.checkPrivate()
+	return cmp.Or(c.checkPrivate(), c.checkMainNodes())
 }
 
 func (c *Config) checkFollowers() error {
@@ -348,7 +344,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		return cfg, input.Usage(err)
 	}
 	cfg = MemberConfig{Name: c.Name(), Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
-		Listen: c.Listen, Channels: c.Channels, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
+		Listen: c.Listen, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
 		MainNodes: c.mainNodes, hosts: c.hosts, Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
 	if c.Replica != nil {
 		cfg.replica, err = c.openReplica(cfg.Log)

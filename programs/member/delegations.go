@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -27,28 +26,20 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// delegations accepts the responder certificates that a channel's CAs upload, for the responder at the channel's
-// address.
-type delegations struct {
-	listener *listener
-	dir      string // the channel's data directory
-	reader   record.Reader
-}
-
-// Delegate implements api.Delegations.
-func (d *delegations) Delegate(ctx context.Context, der []byte) (*wire.Delegated, error) {
-	d.listener.delegating.Lock() // A responder that was rebuilt meanwhile would miss the certificate.
-	defer d.listener.delegating.Unlock()
-	r := d.listener.answers
+// Delegate accepts a responder certificate that a CA uploads.
+func (a *activeResponder) Delegate(ctx context.Context, der []byte) (*wire.Delegated, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r := a.current.Load()
 	cert, err := ocsp.ParseDelegated(der, r.cfg.Keys.Responder.Public(), r.now())
 	if err != nil {
 		return nil, err
 	}
-	issuer, err := issuerOf(ctx, d.reader, cert)
+	issuer, err := issuerOf(ctx, r.from.reader, cert)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.store(d.dir, issuer, cert); err != nil {
+	if err := r.store(issuer, cert); err != nil {
 		return nil, err
 	}
 	id := ledger.Sum(cert.Raw)
@@ -85,10 +76,10 @@ func issuerOf(ctx context.Context, reader record.Reader, cert *x509.Certificate)
 
 // store stores a responder certificate from a CA, and then starts to use it. After a crash before the file is renamed,
 // the CA has received no answer and retries. After a later crash, the next start uses the file.
-func (r *responder) store(dir string, issuer, cert *x509.Certificate) error {
+func (r *responder) store(issuer, cert *x509.Certificate) error {
 	r.renewing.Lock()
 	defer r.renewing.Unlock()
-	current, now, name := r.current.Load(), r.now(), layout.DelegationOf(issuer)
+	current, now, dir, name := r.current.Load(), r.now(), r.from.dir, layout.DelegationOf(issuer)
 	if i := issuerNamed(current.issuers, name); i >= 0 {
 		existing, err := x509.ParseCertificate(current.issuers[i].Responder)
 		switch {
@@ -105,10 +96,8 @@ func (r *responder) store(dir string, issuer, cert *x509.Certificate) error {
 	if err := durablefs.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
 		return err
 	}
-	for _, answers := range append(slices.Collect(maps.Values(current.byChannel)), current.Responder) {
-		if err := answers.Delegate(ocsp.Issuer{Certificate: issuer.Raw, Responder: cert.Raw}); err != nil {
-			return err
-		}
+	if err := current.Delegate(ocsp.Issuer{Certificate: issuer.Raw, Responder: cert.Raw}); err != nil {
+		return err
 	}
 	r.cfg.Log.Info("received a responder certificate from a CA", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
 	next := *current
@@ -134,30 +123,29 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 	if err != nil {
 		return issuers // No certificate can match an unsupported key.
 	}
-	for _, x := range r.from {
-		files, err := os.ReadDir(filepath.Join(x.dir, layout.Delegations))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			r.cfg.Log.Warn("cannot read a CA's responder certificate", "err", err)
+	dir := r.from.dir
+	files, err := os.ReadDir(filepath.Join(dir, layout.Delegations))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		r.cfg.Log.Warn("cannot read a CA's responder certificate", "err", err)
+	}
+	for _, f := range files {
+		name := path.Join(layout.Delegations, f.Name())
+		if strings.HasSuffix(name, layout.Temporary) {
+			continue
 		}
-		for _, f := range files {
-			name := path.Join(layout.Delegations, f.Name())
-			if strings.HasSuffix(name, layout.Temporary) {
-				continue
-			}
-			d, cert, err := readDelegation(x.dir, name)
-			if err != nil {
-				r.cfg.Log.Warn("cannot read a CA's responder certificate", "file", filepath.Join(x.dir, name), "err", err)
-				continue
-			}
-			if now.After(cert.NotAfter.Add(ocsp.MaxDelegation)) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
-				continue
-			}
-			i := issuerNamed(issuers, name)
-			if i < 0 {
-				issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
-			} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil || existing.NotAfter.Before(cert.NotAfter) {
-				issuers[i].Responder = d.Responder
-			}
+		d, cert, err := readDelegation(dir, name)
+		if err != nil {
+			r.cfg.Log.Warn("cannot read a CA's responder certificate", "file", filepath.Join(dir, name), "err", err)
+			continue
+		}
+		if now.After(cert.NotAfter.Add(ocsp.MaxDelegation)) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
+			continue
+		}
+		i := issuerNamed(issuers, name)
+		if i < 0 {
+			issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
+		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil || existing.NotAfter.Before(cert.NotAfter) {
+			issuers[i].Responder = d.Responder
 		}
 	}
 	return issuers

@@ -14,7 +14,7 @@ import (
 
 // submit passes a responder certificate to the node as if it came over the network.
 func (c *operatorCA) submit(serial int64, lifetime time.Duration) error {
-	return c.store(c.dir, c.own, c.parse(c.issue(serial, c.cfg.Keys.Responder.Public(), lifetime, "OCSP")))
+	return c.store(c.own, c.parse(c.issue(serial, c.cfg.Keys.Responder.Public(), lifetime, "OCSP")))
 }
 
 // TestDelegationsPersist checks that a delegation from the network takes effect at once, and survives reloads and

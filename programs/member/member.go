@@ -1,4 +1,4 @@
-// Package member assembles a member's process from its configuration: a node for each channel, the HTTP API, the OCSP
+// Package member assembles a member's process from its configuration: the node of one channel, the HTTP API, the OCSP
 // responder, health checks and metrics.
 package member
 
@@ -6,128 +6,33 @@ import (
 	"bytes"
 	"context"
 	"crypto"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
+	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
-	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
 )
-
-// nodeKeys holds the six private keys that a node uses. The node never has the member's governance key.
-type nodeKeys struct {
-	Log, Cosigning, Block crypto.Signer // Ed25519
-	tls, Responder        crypto.Signer
-	mldsa                 crypto.Signer
-	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
-}
-
-// nodePurposes lists the purposes of the keys in nodeKeys.
-var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder, ledger.KeyMLDSA}
-
-// ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
-// active.
-func ReadKeys(dir string) (*nodeKeys, error) {
-	k := nodeKeys{more: &nodeKeys{}}
-	for _, purpose := range nodePurposes {
-		now, next := bootstrap.KeyFiles(dir, purpose)
-		if err := k.read(now, purpose); err != nil {
-			return nil, err
-		}
-		if err := k.more.read(next, purpose); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, err
-		}
-	}
-	return &k, nil
-}
-
-func (k *nodeKeys) read(path string, purpose uint64) error {
-	key, err := keystore.Open(path)
-	if err != nil {
-		return err
-	}
-	switch purpose { // All other purposes require Ed25519.
-	case ledger.KeyTLS:
-		k.tls = key
-		return nil
-	case ledger.KeyResponder:
-		k.Responder = key
-		return nil
-	case ledger.KeyMLDSA:
-		k.mldsa = key
-		return nil
-	}
-	if _, ok := key.Public().(ed25519.PublicKey); !ok {
-		return fmt.Errorf("%s is not an Ed25519 key", filepath.Base(path))
-	}
-	switch purpose {
-	case ledger.KeyLog:
-		k.Log = key
-	case ledger.KeyCosigning:
-		k.Cosigning = key
-	case ledger.KeyBlock:
-		k.Block = key
-	}
-	return nil
-}
-
-// ResponderIn returns the current or next responder key, whichever matches the member's entry in a member set.
-func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
-	for _, key := range []crypto.Signer{k.Responder, k.more.Responder} {
-		if key == nil {
-			continue
-		}
-		if spki, err := ca.SPKI(key.Public()); err == nil && bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
-			return key, nil
-		}
-	}
-	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
-}
-
-// check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign. A replica
-// has no entry.
-func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
-	if row == nil {
-		return bootstrap.MemberKeys[ledger.KeyResponder], keystore.Check(k.Responder)
-	}
-	for _, keys := range []*nodeKeys{k, k.more} {
-		for purpose, key := range []crypto.Signer{ledger.KeyLog: keys.Log, ledger.KeyCosigning: keys.Cosigning, ledger.KeyBlock: keys.Block,
-			ledger.KeyTLS: keys.tls, ledger.KeyResponder: keys.Responder} {
-			if key == nil {
-				continue
-			}
-			if spki, _ := ca.SPKI(key.Public()); !bytes.Equal(spki, row.Keys[uint64(purpose)]) {
-				continue // After a rotation, the old key may be deleted.
-			}
-			if err := keystore.Check(key); err != nil {
-				return bootstrap.MemberKeys[uint64(purpose)], err
-			}
-		}
-	}
-	return "", nil
-}
 
 // MemberConfig holds the settings for [Start].
 type MemberConfig struct {
 	Name         string
-	Data         string // the main channel's data directory
+	Data         string // the node's data directory
 	GenesisBlock []byte
 	Keys         *nodeKeys
 	// Certificate returns the OCSP responder certificate for key in DER, and renews it if necessary. The member calls
@@ -135,12 +40,11 @@ type MemberConfig struct {
 	Certificate func(now time.Time, key crypto.Signer) ([]byte, error)
 	ocsp        OCSPConfig
 	Listen      string            // host:port for clients; port 0 picks a free one
-	Channels    string            // directory of further channels; "" runs none
 	Peers       net.Listener      // accepts peer connections; nil for a sole member
 	Addresses   map[string]string // peer addresses, by member name
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
-	MainNodes   []record.Reader   // for a private channel: the nodes of the main channel
+	MainNodes   []record.Reader   // for a further channel: the nodes of the main channel
 	hosts       []string          // for a private channel: see Config.URLs
 	replica     *replica          // nil for a member
 	logWaiting  bool              // log the members that the node is waiting for
@@ -149,78 +53,104 @@ type MemberConfig struct {
 	Log         *slog.Logger
 }
 
-// A Member is a running member or replica, with a node for each of its channels and the HTTP servers for clients.
+// A Member is a running member or replica of one channel, with its node and the HTTP server for clients.
 type Member struct {
-	cfg       MemberConfig
-	Name      string
-	port      *peer.Port // shared by the peers of all channels; nil for a sole member
-	first     *Channel   // the main channel, which creates the others
-	Node      *node.Node // the main channel's node
-	Listeners *listeners
-	gate      *gate          // nil unless the node runs a private channel
-	further   *further       // nil until Attend is called
-	URL       string         // base URL of the main channel for clients
-	Daemon    *daemon.Daemon // the client listeners and the monitor; it fails with the peer port or the main node
+	Name   string
+	Node   *node.Node
+	URL    string         // base URL for clients
+	Daemon *daemon.Daemon // the client listener and the monitor; it fails with the node
 
-	executions node.ExecutionLock // shared by the nodes of all channels
+	cfg     MemberConfig
+	channel *Channel
+	status  *nodeStatus
+	routes  atomic.Pointer[routes] // nil until the node serves clients
+
+	// These fields outlive the routes, which are replaced when the responder key changes.
+	capacity    *api.Capacity
+	submissions api.Submissions
+	responder   activeResponder
+	console     http.Handler
+	indexing    sync.WaitGroup // the console's index
 }
 
-// Start starts a member's main channel and returns once it serves clients. While the node waits for a quorum, the
-// client address answers only /healthz and /readyz. Call [Member.WatchChannels] to start the further channels.
+// Start starts a member and returns once it serves clients. While the node waits for a quorum, the client address
+// answers only /healthz and /readyz.
 func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	cfg.Log = cfg.Log.With("member", cfg.Name)
-	first, err := NewChannelOf(cfg.GenesisBlock)
+	channel, err := NewChannelOf(cfg.GenesisBlock)
 	if err != nil {
 		return nil, err
 	}
-	first.Data, first.replica = cfg.Data, cfg.replica
-	m := &Member{cfg: cfg, Name: cfg.Name, first: first, gate: newGate(first, cfg)}
-	m.Listeners = &listeners{m: m, capacity: api.NewCapacity(cfg.followers), pages: share.NewDividedSlots(maxConsolePages, 4)}
-	if m.Daemon, err = daemon.New(cfg.Settings, daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: health(m.Listeners.channels)}); err != nil {
+	m := &Member{Name: cfg.Name, cfg: cfg, channel: channel, status: newNodeStatus(cfg, channel),
+		capacity: api.NewCapacity(cfg.followers)}
+	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: readiness(channel.Name, m.status.health)}
+	if m.Daemon, err = daemon.New(cfg.Settings, options); err != nil {
 		return nil, err
 	}
 	m.monitor()
 	if r := cfg.replica; r != nil {
-		m.Listeners.capacity.LimitForwarding(r.forwards)
+		m.capacity.LimitForwarding(r.forwards)
 		r.policy.Monitor(m.Daemon)
 		m.Daemon.Go(r.policy.Run)
 	}
 	m.Daemon.Start()
-	if cfg.Peers != nil {
-		m.port = peer.NewPort(cfg.Now, cfg.Log)
-		go func() { m.Daemon.Fail(m.port.Serve(cfg.Peers)) }()
-	}
-	m.first.setStarting(starting{member: m.Name})
-	m.Listeners.mu.Lock()
-	own, err := m.Listeners.open(cfg.Listen)
-	m.Listeners.mu.Unlock()
-	if err != nil {
-		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
-	}
-	m.URL = own.url
-	if err := m.Listeners.addChannel(m.first); err != nil {
-		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
-	}
 	if cfg.logWaiting {
-		go m.logWaiting(m.Daemon.Stopping())
+		go m.status.logWaiting(m.Daemon.Stopping())
 	}
-	if m.Node, err = m.startChannel(ctx, m.first, cfg.Log); err != nil {
-		return nil, errors.Join(err, m.Listeners.stop(), m.closePort())
+	if err = m.listen(); err == nil {
+		err = m.openNode(ctx)
 	}
-	if err := m.serve(ctx); err != nil {
-		return nil, errors.Join(err, m.Listeners.stop(), m.Node.Close(), m.closePort())
+	if err == nil {
+		err = m.serve(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, m.Stop())
 	}
 	return m, nil
 }
 
-func (m *Member) closePort() error {
-	if m.port == nil {
-		return nil
+// nodeConfig returns the settings of the member's node, with a network if it has peers.
+func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, err error) {
+	nc = node.Config{FS: vfs.Default, Dir: cfg.Data, Engines: policies.NewEngines(), Genesis: cfg.GenesisBlock,
+		Now: cfg.Now, Log: cfg.Log}
+	if r := cfg.replica; r != nil {
+		nc.Replica = &node.ReplicaConfig{Trust: r.policy.Client(), Follow: r.follow}
+		return nc, nil
 	}
-	return m.port.Close()
+	keys, next := cfg.Keys, cfg.Keys.more
+	nc.Member, nc.LogKey, nc.CosigningKey, nc.BlockKey = cfg.Name, keys.Log, keys.Cosigning, keys.Block
+	nc.MLDSAKeys = []crypto.Signer{keys.mldsa, next.mldsa}
+	nc.More = []node.MemberKeys{{Log: next.Log, Cosigning: next.Cosigning, Block: next.Block}}
+	if cfg.Peers == nil {
+		return nc, nil
+	}
+	network := peer.Config{Members: initial, Earlier: true, Self: cfg.Name, Key: keys.tls, Addresses: cfg.Addresses,
+		Now: cfg.Now, Log: cfg.Log}
+	if next.tls != nil {
+		network.More = []crypto.Signer{next.tls}
+	}
+	nc.Listen = cfg.Peers
+	nc.Network, err = peer.New(network)
+	return nc, err
 }
 
-// serve starts to serve the main channel at the member's own address.
+// openNode opens m.Node and connects it to its peers. It returns once the node is ready.
+func (m *Member) openNode(ctx context.Context) error {
+	nc, err := m.cfg.nodeConfig(m.channel.Set)
+	if err != nil {
+		return err
+	}
+	m.status.progress.Store(&progress{network: nc.Network})
+	n, err := node.Open(ctx, nc)
+	if err != nil {
+		return err
+	}
+	m.Node = n
+	m.status.progress.Store(&progress{network: nc.Network, node: n})
+	return n.Ready(ctx)
+}
+
+// serve starts to serve clients, and starts the background tasks.
 func (m *Member) serve(ctx context.Context) (err error) {
 	var row *ledger.Member
 	if r := m.cfg.replica; r != nil {
@@ -231,15 +161,15 @@ func (m *Member) serve(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	m.first.setRunning(m.Node, row)
-	if err := m.Listeners.updateRoutes(m.first); err != nil {
+	m.console = m.startConsole()
+	if err := m.setRoutes(row); err != nil {
 		return err
 	}
 	if row != nil {
-		go m.followResponderKey(m.Daemon.Stopping(), m.first, m.Node)
-	}
-	if m.first.Private() {
-		m.Daemon.Go(func(ctx context.Context) { m.relayProofs(ctx, m.first, m.cfg.MainNodes...) })
+		go m.followResponderKey(m.Daemon.Stopping(), row.Keys[ledger.KeyResponder])
+		if m.channel.genesis.MainSet != nil {
+			m.Daemon.Go(m.relayProofs)
+		}
 	}
 	go func() {
 		if err := m.Node.Failure(m.Daemon.Stopping()); err != nil {
@@ -249,21 +179,20 @@ func (m *Member) serve(ctx context.Context) (err error) {
 	return nil
 }
 
-// followResponderKey switches a channel to the new responder key whenever a member set changes that key. It runs until ctx ends.
-func (m *Member) followResponderKey(ctx context.Context, c *Channel, n *node.Node) {
+// followResponderKey switches to the new responder key whenever a member set changes that key. spki is the key in use.
+// It runs until ctx ends, and retries a failed switch at the ledger's next change.
+func (m *Member) followResponderKey(ctx context.Context, spki []byte) {
 	for {
-		changed := n.Changed()
-		row, err := rowNow(ctx, n, m.Name)
-		if before := c.currentRow(); err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], before.Keys[ledger.KeyResponder]) {
-			c.setRunning(n, row)
-			if err = m.Listeners.reloadKeys(c); err == nil {
-				m.cfg.Log.Warn("switched to the responder key of the new member set", "channel", c.Name)
-			} else {
-				c.setRunning(n, before) // Retry at the next change.
+		changed := m.Node.Changed()
+		row, err := rowNow(ctx, m.Node, m.Name)
+		if err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], spki) {
+			if err = m.setRoutes(row); err == nil {
+				spki = row.Keys[ledger.KeyResponder]
+				m.cfg.Log.Warn("switched to the responder key of the new member set")
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			m.cfg.Log.Error("cannot switch to the new responder key; still using the previous one", "channel", c.Name, "err", err)
+			m.cfg.Log.Error("cannot switch to the new responder key; still using the previous one", "err", err)
 		}
 		select {
 		case <-changed:
@@ -307,14 +236,18 @@ func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, err
 	return nil, nil
 }
 
-// Stop stops accepting requests, waits for those in progress, and then closes the nodes.
+// Stop stops accepting requests, waits for those in progress, and then closes the node.
 func (m *Member) Stop() error {
 	m.Daemon.Fail(nil) // wakes a caller that waits for the member to end
-	err := m.Listeners.stop()
-	if m.further != nil {
-		err = errors.Join(err, m.further.close())
+	err := m.Daemon.Stop()
+	m.indexing.Wait()
+	if m.Node != nil {
+		err = errors.Join(err, m.Node.Close())
 	}
-	return errors.Join(err, m.Node.Close(), m.closePort())
+	if m.cfg.Peers != nil {
+		_ = m.cfg.Peers.Close() // The node has closed it, unless it failed to start.
+	}
+	return err
 }
 
 // StopAll stops members concurrently. It skips nil entries.

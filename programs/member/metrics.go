@@ -2,32 +2,30 @@ package member
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/ocsp"
 )
 
-// healthMetrics exports the health of each channel as Prometheus metrics. It queries the nodes at every scrape.
+// healthMetrics exports the node's health as Prometheus metrics. It queries the node at every scrape.
 type healthMetrics struct {
-	channels func() []*Channel
-	now      func() time.Time
-	ok       *prometheus.Desc
-	starting *prometheus.Desc
-	info     *prometheus.Desc
-	halt     *prometheus.Desc
-	age      *prometheus.Desc
-	lag      *prometheus.Desc
-	submits  *prometheus.Desc
-	gauges   []healthGauge
+	status      *nodeStatus
+	submissions *api.Submissions
+	now         func() time.Time
+	ok          *prometheus.Desc
+	starting    *prometheus.Desc
+	info        *prometheus.Desc
+	halt        *prometheus.Desc
+	age         *prometheus.Desc
+	lag         *prometheus.Desc
+	submits     *prometheus.Desc
+	gauges      []healthGauge
 }
 
 type healthGauge struct {
@@ -35,11 +33,11 @@ type healthGauge struct {
 	value func(wire.Health) float64
 }
 
-func newHealthMetrics(channels func() []*Channel, now func() time.Time) *healthMetrics {
+func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func() time.Time) *healthMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("quorate_"+name, help, append([]string{"channel"}, labels...), nil)
 	}
-	m := &healthMetrics{channels: channels, now: now,
+	m := &healthMetrics{status: status, submissions: submissions, now: now,
 		ok:       desc("ok", "1 while the node is healthy."),
 		starting: desc("starting", "1 while the node is starting and does not serve clients yet."),
 		info:     desc("info", "Always 1. The labels identify the member and its ordering engine.", "member", "origin", "engine", "tolerates"),
@@ -111,19 +109,14 @@ func (m *healthMetrics) Describe(ch chan<- *prometheus.Desc) {
 func (m *healthMetrics) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	for _, c := range m.channels() {
-		m.collect(ctx, c, ch)
-	}
-}
-
-func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prometheus.Metric) {
+	channel := m.status.channel.Name
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{c.Name}, labels...)...)
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, append([]string{channel}, labels...)...)
 	}
-	h, err := c.health(ctx)
+	h, err := m.status.health(ctx)
 	gauge(m.ok, boolGauge(err == nil && h.OK))
 	gauge(m.starting, boolGauge(h.Starting))
-	if n, _ := c.running(); err != nil || n == nil {
+	if err != nil || h.Starting {
 		return
 	}
 	gauge(m.info, 1, h.Member, h.Origin, h.Orderer.Engine, h.Orderer.Tolerates)
@@ -140,18 +133,19 @@ func (m *healthMetrics) collect(ctx context.Context, c *Channel, ch chan<- prome
 	for member, at := range h.Cosigned {
 		gauge(m.age, m.now().Sub(at).Seconds(), member)
 	}
-	s := &c.submissions
-	counted(ch, m.submits, map[string]*atomic.Uint64{"accepted": &s.Accepted, "refused": &s.Refused, "busy": &s.Busy, "late": &s.Late}, c.Name)
+	s := m.submissions
+	counted(ch, m.submits, map[string]*atomic.Uint64{"accepted": &s.Accepted, "refused": &s.Refused, "busy": &s.Busy, "late": &s.Late}, channel)
 }
 
-// responderMetrics exports the OCSP counters of all addresses.
+// responderMetrics exports the OCSP counters.
 type responderMetrics struct {
-	responders func() []*responder // they share their counters
-	answered   *prometheus.Desc
+	counters *ocsp.Answered
+	answered *prometheus.Desc
 }
 
-func newResponderMetrics(responders func() []*responder) *responderMetrics {
-	return &responderMetrics{responders, prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
+func newResponderMetrics(counters *ocsp.Answered) *responderMetrics {
+	return &responderMetrics{counters,
+		prometheus.NewDesc("quorate_ocsp_answers_total", "OCSP answers, by outcome.", []string{"outcome"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
@@ -159,11 +153,7 @@ func (m *responderMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.answer
 
 // Collect implements prometheus.Collector.
 func (m *responderMetrics) Collect(ch chan<- prometheus.Metric) {
-	responders := m.responders()
-	if len(responders) == 0 {
-		return
-	}
-	a := responders[0].answered
+	a := m.counters
 	counted(ch, m.answered, map[string]*atomic.Uint64{"good": &a.Good, "revoked": &a.Revoked, "unknown": &a.Unknown, "tryLater": &a.TryLater,
 		"unauthorized": &a.Unauthorized, "malformed": &a.Malformed, "failed": &a.Failed})
 }
@@ -173,18 +163,4 @@ func counted(ch chan<- prometheus.Metric, d *prometheus.Desc, by map[string]*ato
 	for outcome, n := range by {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), append(labels[:len(labels):len(labels)], outcome)...)
 	}
-}
-
-// limitConcurrency limits a handler to total concurrent requests. One client may have a quarter of them.
-func limitConcurrency(total int, page http.Handler) http.Handler {
-	slots := share.NewDividedSlots(total, 4)
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		leave, err := problem.Admit(slots, w, req)
-		if refusal, refused := errors.AsType[*reason.Error](err); refused {
-			problem.Write(w, refusal)
-			return
-		}
-		defer leave()
-		page.ServeHTTP(w, req)
-	})
 }

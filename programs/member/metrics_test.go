@@ -1,18 +1,21 @@
 package member
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // metricsOf serves the metrics of one responder.
 func metricsOf(r *responder) http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newResponderMetrics(func() []*responder { return []*responder{r} }))
+	registry.MustRegister(newResponderMetrics(r.answered))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
@@ -20,10 +23,10 @@ func metricsOf(r *responder) http.Handler {
 func TestProbesShared(t *testing.T) {
 	begun, end, statuses := make(chan struct{}), make(chan struct{}), make(chan int, maxProbes)
 	defer close(end)
-	h := health(func() []*Channel {
+	h := readiness("main", func(context.Context) (wire.Health, error) {
 		begun <- struct{}{}
 		<-end
-		return nil
+		return wire.Health{}, nil
 	})
 	// probe returns 0 if the probe is in progress.
 	probe := func(from string) (status int) {

@@ -10,7 +10,7 @@ import (
 
 // NewConfig returns the initial configuration of a member of a new consortium, for writing to a file. addresses has an
 // entry for every member. The configuration expects the genesis block and the directory "keys" next to the file, and
-// keeps the node's data and further channels there too. A member without a client address serves clients on
+// keeps the node's data there too. A member without a client address serves clients on
 // 127.0.0.1:8440. A member that clients reach from other machines gets a monitor on 127.0.0.1:8449. The others may
 // share a machine, so they do not.
 func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstrap.Addresses) *Config {
@@ -19,7 +19,6 @@ func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstra
 		Genesis:   bootstrap.GenesisName,
 		Channel:   hex.EncodeToString(channel[:]),
 		Data:      "data",
-		Channels:  ChannelsName,
 		Keys:      "keys",
 		Responder: bootstrap.ResponderName,
 		Listen:    "127.0.0.1:8440",

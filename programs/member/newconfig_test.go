@@ -18,9 +18,6 @@ func TestNewConfig(t *testing.T) {
 		if (c.Monitor != "") != (member == "a") {
 			t.Errorf("%s has the monitor %q", member, c.Monitor)
 		}
-		if c.Channels == "" {
-			t.Errorf("%s cannot join a further channel", member)
-		}
 		if got := [2]string{c.ListenPeers, c.Listen}; got != want || c.Peers["a"] != "a.example:1" {
 			t.Errorf("%s listens on %v, want %v; peers %v", member, got, want, c.Peers)
 		}

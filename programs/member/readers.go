@@ -39,6 +39,7 @@ const (
 // A gate authenticates the readers of a private channel. It stands in front of everything at the node's client address.
 type gate struct {
 	channel *Channel
+	status  *nodeStatus
 	hosts   []string // at which clients reach the node; if empty, the address of the connection
 	now     func() time.Time
 	secret  string // authenticates session cookies, so a restart ends all sessions
@@ -47,12 +48,8 @@ type gate struct {
 	codes sync.Map
 }
 
-// newGate returns the gate of a private channel, and nil for any other.
-func newGate(c *Channel, cfg MemberConfig) *gate {
-	if !c.Private() {
-		return nil
-	}
-	return &gate{channel: c, hosts: cfg.hosts, now: cfg.Now, secret: rand.Text()}
+func newGate(status *nodeStatus, cfg MemberConfig) *gate {
+	return &gate{channel: status.channel, status: status, hosts: cfg.hosts, now: cfg.Now, secret: rand.Text()}
 }
 
 // guard returns a handler that passes only the requests of readers to next.
@@ -84,7 +81,7 @@ func (g *gate) probe(report http.Handler) http.Handler {
 	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, refusal := g.authenticate(r); refusal == nil {
 			report.ServeHTTP(uncached{w}, r)
-		} else if h, err := g.channel.health(r.Context()); err != nil || !h.OK {
+		} else if h, err := g.status.health(r.Context()); err != nil || !h.OK {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))
@@ -197,7 +194,7 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	if token.Expires <= now {
 		return nil, reason.New(reason.ReaderCredential, "the token or the session has expired")
 	}
-	n, _ := g.channel.running()
+	n := g.status.running()
 	if n == nil {
 		return nil, reason.New(reason.Starting, "")
 	}

@@ -99,7 +99,7 @@ func TestEveryRouteNeedsAReader(t *testing.T) {
 	for _, prefix := range prefixes {
 		paths = append(paths, prefix, prefix+"/", prefix+"/1")
 	}
-	if len(prefixes) < 8 || len(api.Paths) < 25 {
+	if len(prefixes) < 5 || len(api.Paths) < 25 {
 		t.Fatalf("found only %d routes and %d paths", len(prefixes), len(api.Paths))
 	}
 	for _, path := range append(paths, "/readyz", "/readyz/b2b") {

@@ -28,7 +28,8 @@ type registry struct {
 // monitor adds the member's quotas, expiries and disks to its metrics.
 func (m *Member) monitor() {
 	d := m.Daemon
-	d.Metrics.MustRegister(newHealthMetrics(m.Listeners.channels, d.Now), newResponderMetrics(m.Listeners.responders))
+	d.Metrics.MustRegister(newHealthMetrics(m.status, &m.submissions, d.Now))
+	d.Metrics.MustRegister(newResponderMetrics(&m.responder.answered))
 	if m.cfg.replica == nil { // A replica has nothing that the members lack.
 		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_backup_timestamp_seconds",
 			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, func() float64 {
@@ -39,11 +40,10 @@ func (m *Member) monitor() {
 		}))
 	}
 	d.WatchDisk(m.cfg.Data)
-	d.WatchDisk(m.cfg.Channels)
-	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistries(ctx).quotas })
+	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistry(ctx).quotas })
 	d.Expires(func(ctx context.Context) []daemon.Expiry {
-		items := m.readRegistries(ctx).expiries
-		for _, r := range m.Listeners.responders() {
+		items := m.readRegistry(ctx).expiries
+		if r := m.responder.current.Load(); r != nil {
 			items = append(items, r.expiries()...)
 		}
 		return items
@@ -53,18 +53,16 @@ func (m *Member) monitor() {
 // BackupSuffix turns the path of a data directory into that of an empty file, which each backup writes again.
 const BackupSuffix = ".backed-up"
 
-func (m *Member) readRegistries(ctx context.Context) (r registry) {
-	for _, c := range m.Listeners.channels() {
-		if n, _ := c.running(); n != nil {
-			if err := r.read(ctx, n, c.Name, m.cfg.Now()); err != nil && !errors.Is(err, ledger.ErrStopping) {
-				m.cfg.Log.Warn("cannot read the quotas and expiries for the metrics", "channel", c.Name, "err", err)
-			}
+func (m *Member) readRegistry(ctx context.Context) (r registry) {
+	if n := m.status.running(); n != nil {
+		if err := r.read(ctx, n, m.channel.Name, m.cfg.Now()); err != nil && !errors.Is(err, ledger.ErrStopping) {
+			m.cfg.Log.Warn("cannot read the quotas and expiries for the metrics", "err", err)
 		}
 	}
 	return r
 }
 
-// read adds the items of one channel. It leaves out what has expired or is revoked, because that stays on the ledger.
+// read adds the items of the channel. It leaves out what has expired or is revoked, because that stays on the ledger.
 func (r *registry) read(ctx context.Context, reader *node.Node, channel string, now time.Time) error {
 	get, orgs := record.GetterOf(ctx, reader), map[ledger.OrgID]*record.Org{}
 	name := func(org *record.Org) string { return channel + "/" + org.Name }

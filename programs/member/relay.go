@@ -17,12 +17,12 @@ const (
 
 // relayProofs keeps the imported devices of an additional channel current, until ctx ends. Each round starts at another
 // node of the main channel, so a node that withholds a revocation delays it by one round.
-func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...record.Reader) {
-	round := 0
-	daemon.Every(ctx, m.cfg.Log.With("channel", c.Name), "relay the main channel's proofs", relayInterval, func(ctx context.Context) (err error) {
+func (m *Member) relayProofs(ctx context.Context) {
+	round, sources := 0, m.cfg.MainNodes
+	daemon.Every(ctx, m.cfg.Log, "relay the main channel's proofs", relayInterval, func(ctx context.Context) (err error) {
 		round++
 		for i := range sources {
-			if err = m.relayTo(ctx, c, sources[(round+i)%len(sources)]); err == nil {
+			if err = m.relayFrom(ctx, sources[(round+i)%len(sources)]); err == nil {
 				break
 			}
 		}
@@ -30,15 +30,11 @@ func (m *Member) relayProofs(ctx context.Context, c *Channel, sources ...record.
 	})
 }
 
-// relayTo runs one round for a channel, and signs with the member's block key.
-func (m *Member) relayTo(ctx context.Context, c *Channel, main record.Reader) error {
-	n, _ := c.running()
-	if n == nil || c.genesis.MainSet == nil {
-		return nil
-	}
+// relayFrom runs one round, and signs with the member's block key.
+func (m *Member) relayFrom(ctx context.Context, main record.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
-	row, err := rowNow(ctx, n, m.Name)
+	row, err := rowNow(ctx, m.Node, m.Name)
 	if err != nil || row == nil {
 		return err
 	}
@@ -50,5 +46,5 @@ func (m *Member) relayTo(ctx context.Context, c *Channel, main record.Reader) er
 	if err != nil {
 		return err
 	}
-	return relay.Round(ctx, main, n, signer, m.cfg.Now())
+	return relay.Round(ctx, main, m.Node, signer, m.cfg.Now())
 }

@@ -97,11 +97,33 @@ func (c *OCSPConfig) check(dir string) (err error) {
 	return nil
 }
 
-// responder serves OCSP for all channels at an address. /ocsp/CHANNEL answers from one channel only, for clients that
-// verify proofs against that channel's log. The responder reloads its certificates every hour.
+// activeResponder holds the responder for the member's current responder key. It implements api.Delegations.
+type activeResponder struct {
+	mu       sync.Mutex                // keeps a CA's upload from going only to a responder that is being replaced
+	current  atomic.Pointer[responder] // nil until the node serves clients
+	answered ocsp.Answered
+}
+
+// replace builds a responder with the key in cfg, and makes it the current one.
+func (a *activeResponder) replace(cfg MemberConfig, from ocspChannel) (*responder, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r, err := newResponder(cfg, from, cfg.Now, &a.answered)
+	if err == nil {
+		a.current.Store(r)
+	}
+	return r, err
+}
+
+// describeStatus returns the OCSP status that the node gives for a certificate.
+func (a *activeResponder) describeStatus(ctx context.Context, certificate []byte) (string, error) {
+	return a.current.Load().refreshed().DescribeStatus(ctx, certificate)
+}
+
+// responder serves OCSP with one key. It reloads its certificates every hour.
 type responder struct {
 	cfg         MemberConfig
-	from        []ocspChannel // at least one channel, oldest first
+	from        ocspChannel
 	now         func() time.Time
 	genesisTime time.Time
 
@@ -111,7 +133,7 @@ type responder struct {
 	current  atomic.Pointer[loadedResponder]
 }
 
-// ocspChannel is a channel that the responder answers from.
+// ocspChannel is the channel that the responder answers from.
 type ocspChannel struct {
 	channel string
 	reader  record.Reader
@@ -121,16 +143,15 @@ type ocspChannel struct {
 // loadedResponder is an OCSP responder with the certificates that it was built from, and the time of their next reload.
 type loadedResponder struct {
 	*ocsp.Responder
-	byChannel map[string]*ocsp.Responder // by channel
-	own       []byte
-	issuers   []ocsp.Issuer
-	until     time.Time
+	own     []byte
+	issuers []ocsp.Issuer
+	until   time.Time
 }
 
-func newResponder(cfg MemberConfig, from []ocspChannel, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
+func newResponder(cfg MemberConfig, from ocspChannel, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
 	r := &responder{cfg: cfg, from: from, now: now, answered: answered}
 	var err error
-	if r.genesisTime, err = ocsp.FirstBlockTime(context.Background(), from[0].reader); err != nil {
+	if r.genesisTime, err = ocsp.FirstBlockTime(context.Background(), from.reader); err != nil {
 		return nil, err
 	}
 	first, err := r.renew(&loadedResponder{}, now())
@@ -142,15 +163,12 @@ func newResponder(cfg MemberConfig, from []ocspChannel, now func() time.Time, an
 	return r, nil
 }
 
-// ServeHTTP serves an OCSP request. A POST to /ocsp/CHANNEL is answered from that channel alone. The base64 in a GET
-// request cannot be mistaken for a channel name, because it starts with a capital M.
+// ServeHTTP serves an OCSP request. It answers a POST to /ocsp/CHANNEL only if the node runs that channel.
 func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	current := r.refreshed()
-	if channel, below := strings.CutPrefix(req.URL.Path, OCSPPrefix+"/"); below && req.Method == http.MethodPost && current.byChannel[channel] != nil {
-		current.byChannel[channel].ServeHTTP(w, req)
-		return
-	}
-	if req.Method == http.MethodPost && slices.Contains(r.cfg.ocsp.Paths, strings.TrimRight(req.URL.Path, "/")) {
+	current, path := r.refreshed(), strings.TrimRight(req.URL.Path, "/")
+	channel, below := strings.CutPrefix(path, OCSPPrefix+"/")
+	alias := below && channel == r.from.channel || slices.Contains(r.cfg.ocsp.Paths, path)
+	if req.Method == http.MethodPost && alias {
 		req = withPath(req, OCSPPrefix)
 	} else if req.Method == http.MethodGet && !strings.HasPrefix(req.URL.Path, OCSPPrefix+"/M") {
 		if encoded, ok := requestInPath(req.URL.Path); ok {
@@ -235,20 +253,14 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	if x.Responder != nil && same && bytes.Equal(own, x.own) {
 		return nil
 	}
-	var sources []ocsp.Source
-	for _, from := range r.from {
-		sources = append(sources, ocsp.NewLedgerSource(from.reader))
-	}
-	made, err := ocsp.New(ocsp.Config{Source: ocsp.MultiSource(sources...), Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
+	made, err := ocsp.New(ocsp.Config{Source: ocsp.NewLedgerSource(r.from.reader),
+		Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
 		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked", ArchiveCutoff: r.genesisTime, UnknownRate: r.cfg.ocsp.UnknownRate, Answers: r.cfg.ocsp.Answers,
 		NoUnknown: r.cfg.replica != nil, Staleness: r.cfg.ocsp.staleness, Prefix: OCSPPrefix, Now: r.now, Answered: r.answered, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}
-	x.Responder, x.byChannel, x.own, x.issuers = made, map[string]*ocsp.Responder{}, own, issuers
-	for i, from := range r.from {
-		x.byChannel[from.channel] = made.ForSource(sources[i], "/"+from.channel)
-	}
+	x.Responder, x.own, x.issuers = made, own, issuers
 	return nil
 }
 

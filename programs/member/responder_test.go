@@ -67,7 +67,7 @@ func newRenewal(t *testing.T, ocsp OCSPConfig) *renewal {
 	}
 	c := &Config{Member: "ca-a", Responder: filepath.Join(x.dir, "responder.pem"), keys: &nodeKeys{Responder: key, more: &nodeKeys{}}}
 	now := func() time.Time { return x.time }
-	x.responder = &responder{cfg: MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()}, from: []ocspChannel{{"main", emptyLedger{now: now}, x.dir}}, now: now}
+	x.responder = &responder{cfg: MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()}, from: ocspChannel{"main", emptyLedger{now: now}, x.dir}, now: now}
 	return x
 }
 
@@ -259,12 +259,9 @@ func TestAnswersCounted(t *testing.T) {
 	}
 }
 
-// TestResponderOfAChannel checks that each channel has its own path below /ocsp, which answers from that channel's
-// state alone.
+// TestResponderOfAChannel checks that the responder answers below /ocsp only for its own channel's name.
 func TestResponderOfAChannel(t *testing.T) {
 	x := newRenewal(t, OCSPConfig{})
-	behind := func() time.Time { return x.time.Add(-5 * time.Minute) }
-	x.from = append(x.from, ocspChannel{"b2b", emptyLedger{now: behind}, x.dir})
 	x.start()
 	cert := x.certificate()
 	id, err := ocsp.NewCertID(crypto.SHA256, cert.Raw, cert.Raw)
@@ -275,7 +272,7 @@ func TestResponderOfAChannel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]time.Time{"/ocsp": behind(), "/ocsp/main": x.time, "/ocsp/b2b": behind(), "/ocsp/other": {}} {
+	for path, want := range map[string]time.Time{"/ocsp": x.time, "/ocsp/main": x.time, "/ocsp/other": {}} {
 		post := httptest.NewRequest("POST", path, bytes.NewReader(request.Raw))
 		post.Header.Set("Content-Type", "application/ocsp-request")
 		w := httptest.NewRecorder()

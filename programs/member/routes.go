@@ -1,14 +1,31 @@
 package member
 
 import (
-	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
+	"time"
 
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/reason"
 )
+
+// clientRate is the default for one client's requests per second. One client may be an operator's service, which
+// relays the OCSP requests of all its devices.
+const clientRate = 5000
+
+// MaxConnections is the default limit of connections at the client address. One client may have an eighth. An idle connection
+// costs about 10 KiB and a file descriptor, which the node also needs for its own files.
+const MaxConnections = 4096
+
+// maxResolutions limits the DID resolutions in progress. One client may have a quarter of them.
+const maxResolutions = 1024
 
 // A route sends every request at or below Prefix to Handler. No route authenticates its client. Transactions are
 // signed, and a private channel has a [gate] in front of all routes.
@@ -35,55 +52,98 @@ func (rs routes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	problem.Write(w, reason.New(reason.NotFound, ""))
 }
 
-// HealthPrefix is the path of the readiness check, whose body is the health report.
-const HealthPrefix = "/readyz"
+// ServeHTTP serves a client's request. It does not apply the address's limits, or a private channel's [gate].
+func (m *Member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if rs := m.routes.Load(); rs != nil {
+		rs.ServeHTTP(w, r)
+		return
+	}
+	problem.Write(w, reason.New(reason.Starting, ""))
+}
 
-// maxProbes limits concurrent health checks. One client may have a quarter of them. The limit is generous, because a
-// load balancer treats a refusal as a failure, and many load balancers may share one address.
-const maxProbes = 256
+// listen opens the client address, and sets m.URL.
+func (m *Member) listen() error {
+	l := daemon.Listener{
+		Name: "listen", Address: m.cfg.Listen, TLS: m.Daemon.TLSConfig(),
+		Probes: true, Ready: readiness(m.channel.Name, m.status.health),
+		Limits: daemon.Limits{
+			Connections: MaxConnections, ClientConnections: MaxConnections / 8, ClientRate: clientRate,
+		},
+		Tune: func(s *http.Server) { s.ReadTimeout = 20 * time.Second },
+	}
+	var handler http.Handler = m
+	if m.channel.Private() {
+		g := newGate(m.status, m.cfg)
+		handler, l.Ready = g.guard(m), g.probe(l.Ready)
+	}
+	at, err := m.Daemon.Listen(l, handler)
+	if err != nil {
+		return err
+	}
+	if m.URL = "http://" + at.String(); l.TLS != nil {
+		m.URL = "https://" + at.String()
+	}
+	return nil
+}
 
-// health serves /readyz. It answers 200 if the first channel is healthy and 503 otherwise, with a [wire.HealthPage] as the
-// body. /readyz/CHANNEL does the same for one channel.
-func health(channels func() []*Channel) http.Handler {
-	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var page wire.HealthPage
-		name, one := strings.CutPrefix(r.URL.Path, HealthPrefix+"/")
-		found := false
-		for _, c := range channels() {
-			if one && c.Name != name {
-				continue
-			}
-			h, err := c.health(r.Context())
-			switch {
-			case err != nil && !found:
-				problem.Write(w, reason.New(reason.Stopping, ""))
-				return
-			case err != nil:
-				h = wire.Health{Channel: c.Name, Error: err.Error()}
-			}
-			if !found {
-				page.Health, found = h, true
-				continue
-			}
-			if page.Channels == nil {
-				page.Channels = map[string]wire.Health{}
-			}
-			page.Channels[c.Name] = h
-		}
-		if !found && !one { // The address has only just opened.
-			problem.Write(w, reason.New(reason.Starting, ""))
+// setRoutes serves clients with the responder key in row, which is the member's entry in the current member set. A
+// replica has no entry. After an error, the previous routes stay.
+func (m *Member) setRoutes(row *ledger.Member) error {
+	cfg, err := m.cfg.withResponderKey(row)
+	if err != nil {
+		return err
+	}
+	ledgerAPI, err := m.api(row)
+	if err != nil {
+		return err
+	}
+	answers, err := m.responder.replace(cfg, ocspChannel{m.channel.Name, m.Node, cfg.Data})
+	if err != nil {
+		return err
+	}
+	rs := routes{
+		{"/v1", ledgerAPI},
+		{"/log", ledgerAPI},
+		{OCSPPrefix, answers},
+		{console.Prefix + "/" + m.channel.Name, m.console},
+	}
+	if m.channel.genesis.Main == nil { // DIDs are on the main channel.
+		resolver := did.NewHandler(did.Config{Ledger: m.Node, Now: cfg.Now, Logger: cfg.Log})
+		rs = append(rs, route{did.Prefix, limitConcurrency(maxResolutions, resolver)})
+	}
+	rs = append(rs, route{"", withHomePage(m.console, ocspAnywhere(answers))})
+	m.routes.Store(&rs)
+	m.status.progress.Store(&progress{node: m.Node, serving: true, row: row})
+	return nil
+}
+
+// api returns the ledger's HTTP API.
+func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
+	n := m.Node
+	cfg := api.Config{
+		Channel: m.channel.Name, Reader: n, Submit: n, Epochs: n, Contracts: n, Sealed: n,
+		PostQuantum: n, Settler: n, Changed: n.Changed,
+		Delegations: &m.responder, OCSP: m.responder.describeStatus, Submissions: &m.submissions,
+		Capacity: m.capacity, Stopping: m.Daemon.Stopping().Done(), Now: m.cfg.Now, Logger: m.cfg.Log,
+	}
+	if r := m.cfg.replica; r != nil {
+		cfg.Submit, cfg.Settler, cfg.PostQuantum = r, r, nil
+	} else if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {
+		return nil, err
+	}
+	return api.New(cfg), nil
+}
+
+// limitConcurrency limits a handler to total concurrent requests. One client may have a quarter of them.
+func limitConcurrency(total int, page http.Handler) http.Handler {
+	slots := share.NewDividedSlots(total, 4)
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		leave, err := problem.Admit(slots, w, req)
+		if refusal, refused := errors.AsType[*reason.Error](err); refused {
+			problem.Write(w, refusal)
 			return
 		}
-		if !found {
-			problem.Write(w, reason.New(reason.UnknownChannel, "%q", name))
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		if !page.OK {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		_ = e.Encode(page) // The client may have disconnected.
-	}))
+		defer leave()
+		page.ServeHTTP(w, req)
+	})
 }

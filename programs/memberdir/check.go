@@ -1,12 +1,10 @@
-// Package memberdir creates and checks the directories of members: their configurations, their additional channels and
-// their nodes' data. It builds on programs/bootstrap, and also knows the layouts of programs/member and programs/devnet.
+// Package memberdir creates and checks the directories of members: their configurations and their nodes' data.
+// It builds on programs/bootstrap, and also knows the layouts of programs/member and programs/devnet.
 package memberdir
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/policies"
@@ -29,7 +26,6 @@ type DirectoryCheck struct {
 	Findings []fsck.Finding
 	Nodes    []string
 	Sums     []fsck.Summary
-	Further  map[string]*DirectoryCheck // checks of the additional channels' nodes, by channel name
 }
 
 func (f *DirectoryCheck) differs(path, format string, args ...any) {
@@ -59,12 +55,12 @@ func (f *DirectoryCheck) Check() error {
 		}
 	}
 	f.checkSharedFiles()
-	return f.channels()
+	return nil
 }
 
 // checkSharedFiles checks the files outside the nodes' directories.
 func (f *DirectoryCheck) checkSharedFiles() {
-	f.compareNodes("nodes/")
+	f.compareNodes()
 	g, err := f.genesis()
 	if err != nil {
 		f.note(bootstrap.GenesisName, "is invalid, so the keys, policy and responder certificates were not checked")
@@ -84,7 +80,8 @@ func (f *DirectoryCheck) checkSharedFiles() {
 
 // compareNodes checks that the nodes of a channel have the same genesis block, and the same root if their logs have equal
 // size.
-func (f *DirectoryCheck) compareNodes(prefix string) {
+func (f *DirectoryCheck) compareNodes() {
+	const prefix = "nodes/"
 	var genesis []byte
 	roots := map[uint64]string{}
 	for i, s := range f.Sums {
@@ -141,86 +138,6 @@ func (f *DirectoryCheck) CheckMember(config string) error {
 	f.Nodes[0] = c.Name()
 	if g := f.Sums[0].Genesis; g != nil && !bytes.Equal(g, c.GenesisBlock) {
 		f.differs(layout.Genesis, "differs from the genesis block in the configuration")
-	}
-	if c.Channels == "" {
-		return nil
-	}
-	return f.channelsOf(c.Member, c.Channels, filepath.Base(c.Channels)+"/", &member.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set})
-}
-
-// channels checks the additional channels of all members in the consortium's directory.
-func (f *DirectoryCheck) channels() error {
-	members, err := os.ReadDir(filepath.Join(f.Dir, member.ChannelsName))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	first, err := member.ReadGenesis(filepath.Join(f.Dir, bootstrap.GenesisName))
-	if err != nil {
-		return nil // already reported
-	}
-	sets := f.sets(first.Set)
-	for _, m := range members {
-		prefix := member.ChannelsName + "/" + m.Name() + "/"
-		if len(rows(sets, m.Name())) == 0 {
-			f.differs(prefix, "does not belong to a member")
-			continue
-		}
-		if err := f.channelsOf(m.Name(), filepath.Join(f.Dir, member.ChannelsName, m.Name()), prefix, first); err != nil {
-			return err
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(f.Further)) {
-		of := f.Further[name]
-		of.compareNodes("channel " + name + " of ")
-		f.Findings = append(f.Findings, of.Findings...)
-	}
-	return nil
-}
-
-// channelsOf checks the directory and the node data of each additional channel of one member.
-func (f *DirectoryCheck) channelsOf(memberName, dir, prefix string, first *member.Channel) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := e.Name()
-		if base, ok := strings.CutSuffix(name, bootstrap.RecoveringSuffix); ok && ledger.ValidName(base) {
-			f.note(prefix+name, "is left over from a crash; repeating the interrupted command replaces it")
-			continue
-		}
-		if !e.IsDir() || !ledger.ValidName(name) {
-			f.differs(prefix+name, "is not a channel's directory")
-			continue
-		}
-		c, err := member.ReadChannel(filepath.Join(dir, name), name, first, memberName)
-		if err != nil {
-			f.differs(prefix+name, "cannot be started: %v", err)
-			continue
-		}
-		of := f.Further[name]
-		if of == nil {
-			of = &DirectoryCheck{Dir: f.Dir, Deep: f.Deep}
-			if f.Further == nil {
-				f.Further = map[string]*DirectoryCheck{}
-			}
-			f.Further[name] = of
-		}
-		findings := len(of.Findings)
-		if err := of.data(memberName, c.Data, prefix+name+"/"+member.ChannelData+"/"); err != nil {
-			return err
-		}
-		f.Findings = append(f.Findings, of.Findings[findings:]...)
-		of.Findings = of.Findings[:findings]
-		if g := of.Sums[len(of.Sums)-1].Genesis; g != nil && !bytes.Equal(g, c.GenesisBlock) {
-			f.differs(prefix+name+"/"+bootstrap.GenesisName, "is not the node's genesis block")
-		}
 	}
 	return nil
 }

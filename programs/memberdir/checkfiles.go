@@ -18,7 +18,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet"
-	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // expectedFiles is what the genesis block implies for the files outside the nodes' directories.
@@ -309,7 +308,7 @@ func (f *DirectoryCheck) unexpectedFiles() {
 	}
 	for _, e := range entries {
 		switch name := e.Name(); name {
-		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, member.ChannelsName, "orgs", "nodes", "members", "services":
+		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, "orgs", "nodes", "members", "services":
 		default:
 			if strings.HasSuffix(name, bootstrap.RecoveringSuffix) {
 				f.note(name, "is left over from a crash; repeating the interrupted command replaces it")

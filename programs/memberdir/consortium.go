@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -175,14 +176,17 @@ func Recover(config string) (name string, _ error) {
 
 // RecoverLocal prepares the recovery of a member of a development consortium.
 func RecoverLocal(dir, name string) error {
-	c, err := FindChannels("", dir, name)
+	c, err := member.ReadGenesis(filepath.Join(dir, bootstrap.GenesisName))
 	if err != nil {
+		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err)
+	}
+	if err := devnet.CheckLocalMember(dir, name, c.Set); err != nil {
 		return err
 	}
-	if len(c.first.Set.Members) == 1 {
+	if len(c.Set.Members) == 1 {
 		return input.Usage(bootstrap.ErrSoleMember)
 	}
-	if err := bootstrap.Recover(dir, name, c.first.GenesisBlock); err != nil {
+	if err := bootstrap.Recover(dir, name, c.GenesisBlock); err != nil {
 		return input.Usage(err)
 	}
 	return nil

@@ -11,36 +11,31 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A backup is a ZIP file with one directory for each channel. That directory has the checkpoint and the entry bundles
-// under their names in a data directory, the file certifiedFile, and the files that match the patterns below. Nothing
-// else is copied, so no private key can get into a backup.
-var (
-	// keptFiles are the files of a data directory that cannot be derived from the log.
-	keptFiles = []string{layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
-	// settingsFiles are the files in the directory of a further channel.
-	settingsFiles = []string{bootstrap.GenesisName, bootstrap.PolicyName, member.ChannelConfig, member.ChannelSets}
-)
+// A backup is a ZIP file with one directory, which has the channel's name. That directory has the checkpoint and the
+// entry bundles under their names in a data directory, the file certifiedFile, and keptFiles. Nothing else is copied,
+// so no private key can get into a backup.
+
+// keptFiles are the patterns of a data directory's files that cannot be derived from the log.
+var keptFiles = []string{layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
 
 // maxSmallFile limits the files that match those patterns, in bytes.
 const maxSmallFile = max(ledger.MaxBlock, ledger.MaxMemberChain, layout.MaxPendingRevocation)
 
-// A Copied is one channel that was backed up or restored.
+// A Copied describes the log that was backed up or restored.
 type Copied struct {
 	Channel string `json:"channel"`
 	Log     uint64 `json:"log"`
 	Entries uint64 `json:"entries"`
-	Skipped string `json:"skipped,omitempty"` // why nothing was copied
 }
 
 func copied(channel string, s *source) Copied {
@@ -48,39 +43,27 @@ func copied(channel string, s *source) Copied {
 	return Copied{Channel: channel, Log: cp.Log(), Entries: cp.Size}
 }
 
-// Backup writes a backup of the channels to w. It only reads their directories, and their nodes may be running. It skips
-// a further channel that has no checkpoint yet. It fails with reason.BadCopy if the entries do not match their checkpoint.
-func Backup(ctx context.Context, w io.Writer, channels []Channel) (done []Copied, err error) {
-	archive := zip.NewWriter(w)
-	for _, c := range channels {
-		s := openDirectory(c.Data)
-		if s.note == nil && c.settings != "" {
-			done = append(done, Copied{Channel: c.Name, Skipped: "it has no checkpoint yet"})
-			continue
-		}
-		if err := c.backup(ctx, s, writeArchive(archive, c.Name)); err != nil {
-			return nil, fmt.Errorf("channel %s: %w", c.Name, err)
-		}
-		done = append(done, copied(c.Name, s))
+// Backup writes a backup of a channel to w. It only reads the data directory, and the node may be running. It fails
+// with reason.BadCopy if the entries do not match their checkpoint.
+func Backup(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
+	archive, s := zip.NewWriter(w), openDirectory(c.Data)
+	if err := writeBackup(ctx, s, writeArchive(archive, c.Name)); err != nil {
+		return Copied{}, err
 	}
-	return done, archive.Close()
+	return copied(c.Name, s), archive.Close()
 }
 
 // A writeFile stores a file under a slash-separated relative name.
 type writeFile func(name string, data []byte) error
 
-func (c Channel) backup(ctx context.Context, s *source, write writeFile) error {
+// writeBackup writes the files of a backup.
+func writeBackup(ctx context.Context, s *source, write writeFile) error {
 	cp, _, err := tlog.ParseNote(s.note)
 	if err != nil {
 		return reason.New(reason.BadCopy, "%s has no valid checkpoint: %v", s.name, err)
 	}
 	if err := copyEntries(ctx, s, cp, write); err != nil {
 		return err
-	}
-	if c.settings != "" {
-		if err := copyFiles(os.DirFS(c.settings), settingsFiles, write); err != nil {
-			return err
-		}
 	}
 	return errors.Join(write(path.Join(layout.Log(0), layout.Checkpoint), s.note), write(certifiedFile, ledger.Encode(s.certified)),
 		copyFiles(s.files, keptFiles, write))
@@ -158,69 +141,24 @@ func writeInto(dir string) writeFile {
 	}
 }
 
-// Restore creates a member's data directories from a backup, after validating every block. It skips the channels that
-// have data, so it can be repeated after an interruption. A restored node signs nothing until a quorum has reported what
-// the member signed before, so the only member of a channel must also apply a plan. Restore fails with reason.BadCopy if
-// the backup is damaged or from another consortium.
-func Restore(ctx context.Context, c *member.Config, backup string) (done []Copied, err error) {
+// Restore creates a node's data directory from a backup, after validating every block. A restored node signs nothing
+// until a quorum has reported what the member signed before, so the only member of a channel must also apply a plan.
+// Restore fails with a usage error if the node has data, and with reason.BadCopy if the backup is damaged or from
+// another channel.
+func Restore(ctx context.Context, c Channel, backup string) (Copied, error) {
 	archive, err := openBackup(backup)
 	if err != nil {
-		return nil, err
+		return Copied{}, err
 	}
 	defer archive.Close()
-	entries, err := fs.ReadDir(archive, ".")
+	s, err := channelIn(&archive.Reader, backup, c.Name)
 	if err != nil {
-		return nil, reason.New(reason.BadCopy, "%s: %v", backup, err)
+		return Copied{}, err
 	}
-	names := []string{c.Set.Channel}
-	for _, e := range entries {
-		if ledger.ValidName(e.Name()) && !slices.Contains(names, e.Name()) {
-			names = append(names, e.Name())
-		}
+	if bootstrap.RemoveIfEmpty(c.Data) != nil {
+		return Copied{}, input.Usage(fmt.Errorf("nothing was restored, because %s exists; move it away first", c.Data))
 	}
-	for _, name := range names {
-		s, err := channelIn(&archive.Reader, backup, name)
-		if err != nil {
-			return done, err
-		}
-		result := copied(name, s)
-		if result.Skipped, err = restoreChannel(ctx, c, name, s); err != nil {
-			return done, fmt.Errorf("channel %s: %w", name, err)
-		}
-		done = append(done, result)
-	}
-	return done, nil
-}
-
-// restoreChannel restores one channel, or says why it skips it.
-func restoreChannel(ctx context.Context, c *member.Config, name string, s *source) (skipped string, err error) {
-	target := c.Data
-	if name != c.Set.Channel {
-		if c.Channels == "" {
-			return `the configuration has no "channels" setting`, nil
-		}
-		target = filepath.Join(c.Channels, name)
-	}
-	if bootstrap.RemoveIfEmpty(target) != nil {
-		return target + " already exists", nil
-	}
-	if name == c.Set.Channel {
-		return "", Channel{Genesis: c.GenesisBlock, Data: c.Data, replica: c.Replica != nil}.restore(ctx, s)
-	}
-	// The node starts every channel that it finds, so the directory must appear complete.
-	scratch := target + bootstrap.RecoveringSuffix
-	defer os.RemoveAll(scratch)
-	if err := errors.Join(os.RemoveAll(scratch), copyFiles(s.files, settingsFiles, writeInto(scratch))); err != nil {
-		return "", err
-	}
-	further, err := readFurther(c, scratch, name)
-	if err != nil {
-		return err.Error(), nil // The backup may be from another member.
-	}
-	if err := further.restore(ctx, s); err != nil {
-		return "", err
-	}
-	return "", errors.Join(rename(scratch, target), durable.SyncDir(filepath.Dir(c.Channels)))
+	return copied(c.Name, s), c.restore(ctx, s)
 }
 
 // restore creates c.Data from a source, and marks a member's for recovery from the peers.

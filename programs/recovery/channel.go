@@ -10,11 +10,7 @@ package recovery
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -32,36 +28,13 @@ type Channel struct {
 	Genesis []byte // the genesis block, which is trusted
 	Data    string // the node's data directory; it need not exist
 
-	settings string // the directory of a further channel; empty for the main channel
-	replica  bool
+	replica bool
 }
 
-// Channels returns a member's main channel, followed by the further channels that it has a directory for.
-func Channels(c *member.Config) ([]Channel, error) {
-	all := []Channel{{Name: c.Set.Channel, ID: c.ChannelID, Genesis: c.GenesisBlock, Data: c.Data}}
-	entries, err := os.ReadDir(c.Channels)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	for _, e := range entries {
-		if e.IsDir() && ledger.ValidName(e.Name()) {
-			further, err := readFurther(c, filepath.Join(c.Channels, e.Name()), e.Name())
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, further)
-		}
-	}
-	return all, nil
-}
-
-// readFurther reads the directory of a further channel.
-func readFurther(c *member.Config, dir, name string) (Channel, error) {
-	x, err := member.ReadChannel(dir, name, &member.Channel{Name: c.Set.Channel, ID: c.ChannelID, Set: c.Set}, c.Member)
-	if err != nil {
-		return Channel{}, fmt.Errorf("channel %s: %w", name, err)
-	}
-	return Channel{Name: name, ID: x.ID, Genesis: x.GenesisBlock, Data: x.Data, settings: dir}, nil
+// ChannelOf returns the channel of the node that a configuration describes.
+func ChannelOf(c *member.Config) Channel {
+	return Channel{Name: c.Set.Channel, ID: c.ChannelID, Genesis: c.GenesisBlock, Data: c.Data,
+		replica: c.Replica != nil}
 }
 
 // scratch returns the directory in which new data is built, before it replaces c.Data.

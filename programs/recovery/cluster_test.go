@@ -16,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -111,7 +110,7 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	c.publish("ca-d")
 
 	c.lose("ca-d")
-	_, err = Restore(c.ctx, &member.Config{Data: c.Dir("ca-d"), GenesisBlock: c.C.Genesis, Set: c.C.Set}, backup)
+	_, err = Restore(c.ctx, channelAt(c.C, c.Dir("ca-d")), backup)
 	testkit.Check(t, err)
 	_, err = os.Stat(c.Dir("ca-d") + "/handovers/2")
 	testkit.Check(t, err)

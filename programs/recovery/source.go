@@ -103,7 +103,7 @@ func openBackup(name string) (*zip.ReadCloser, error) {
 	return archive, nil
 }
 
-// channelIn returns one channel of the backup with the given name.
+// channelIn returns the log in the backup with the given name, which must be a backup of that channel.
 func channelIn(archive *zip.Reader, name, channel string) (*source, error) {
 	files, err := fs.Sub(archive, channel)
 	if err != nil {

@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -101,7 +100,7 @@ func backupOf(t testing.TB, c *ledgertest.Consortium, dir string, edit func(*sou
 	if edit != nil {
 		edit(s)
 	}
-	testkit.Check(t, channelAt(c, dir).backup(t.Context(), s, writeArchive(archive, c.Set.Channel)))
+	testkit.Check(t, writeBackup(t.Context(), s, writeArchive(archive, c.Set.Channel)))
 	testkit.Check(t, archive.Close())
 	name := filepath.Join(t.TempDir(), "backup.zip")
 	testkit.Check(t, os.WriteFile(name, file.Bytes(), 0o600))
@@ -309,24 +308,23 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Errorf("the backup has %q, want %q", names, want)
 	}
 
-	config := &member.Config{Data: wiped(t, c).Data, GenesisBlock: c.Genesis, Set: c.Set}
-	for _, skipped := range []bool{false, true} {
-		done, err := Restore(t.Context(), config, backup)
-		testkit.Check(t, err)
-		if len(done) != 1 || done[0].Entries != log.State.Size() || (done[0].Skipped != "") != skipped {
-			t.Errorf("restored %+v, want %d entries and skipped=%t", done, log.State.Size(), skipped)
-		}
+	restored := wiped(t, c)
+	if done, err := Restore(t.Context(), restored, backup); err != nil || done.Entries != log.State.Size() {
+		t.Fatalf("restored %+v, %v; want %d entries", done, err, log.State.Size())
+	}
+	if _, err := Restore(t.Context(), restored, backup); err == nil {
+		t.Error("Restore replaced existing data")
 	}
 	for name, want := range map[string]bool{layout.Rejoin: true, layout.Signer: false, "evidence/ca-d-7": true} {
-		if _, err := fs.Stat(os.DirFS(config.Data), name); (err == nil) != want {
+		if _, err := fs.Stat(os.DirFS(restored.Data), name); (err == nil) != want {
 			t.Errorf("the restored %s: %v", name, err)
 		}
 	}
 
-	_, err = Backup(t.Context(), new(bytes.Buffer), []Channel{channelAt(c, damaged(t, log))})
+	_, err = Backup(t.Context(), new(bytes.Buffer), channelAt(c, damaged(t, log)))
 	wantCode(t, err, reason.BadCopy)
 	other := ledgertest.Bootstrap(2, 4)
-	_, err = Restore(t.Context(), &member.Config{Data: wiped(t, c).Data, GenesisBlock: other.Genesis, Set: other.Set}, backup)
+	_, err = Restore(t.Context(), wiped(t, other), backup)
 	wantCode(t, err, reason.BadCopy)
 }
 
@@ -346,7 +344,7 @@ func FuzzBackup(f *testing.F) {
 			return
 		}
 		if s, err := channelIn(archive, "backup", "main"); err == nil {
-			_ = Channel{}.backup(t.Context(), s, func(string, []byte) error { return nil })
+			_ = writeBackup(t.Context(), s, func(string, []byte) error { return nil })
 		}
 	})
 }

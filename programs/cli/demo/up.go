@@ -113,9 +113,6 @@ func serve(cmd *cobra.Command, dir string, running []*member.Member) error {
 		}()
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "console %s/\n", running[0].URL)
-	for _, m := range running {
-		m.WatchChannels(operate.Announce(cmd.OutOrStdout(), m.Name))
-	}
 	var failed error
 	for range running {
 		select {

@@ -21,7 +21,7 @@ const revokeKeyHelp = `
 
 Without CERT, the --signer key revokes itself as compromised, together with all its certificates. This cannot be undone,
 so a script must check that its list of certificates is not empty. Anyone who has the key can do this, and needs only a
-node's URL. The key is revoked on every channel of that node, or only on --channel. The command contacts all nodes at
+node's URL. The key is revoked on the channel of each node, or only on --channel. The command contacts all nodes at
 once, and waits at most 5 seconds for the others after one has accepted.
 
 With --policy the command verifies the revocation on one channel, and exits with 0. Without it, the nodes' answers are
@@ -32,7 +32,6 @@ type keyResult struct {
 	Name     string       `json:"name"` // the key's file
 	Key      string       `json:"key"`  // the key's id
 	Node     string       `json:"node"`
-	Channel  string       `json:"channel,omitempty"`
 	Verdict  wire.Verdict `json:"verdict"`
 	Verified bool         `json:"verified"`
 	Detail   string       `json:"detail,omitempty"`
@@ -50,21 +49,14 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 		return err
 	}
 	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
-	var unaware []cli.KeyRevocationResult // These channels do not know the key. They are reported only if no channel does.
-	complain := func(w cli.KeyRevocationResult) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.From()), cli.Message(w.Err))
-		code, _ := cli.ExitCode(w.Err)
-		worst = min(worst, code) // A node's answer outranks another node's silence.
-	}
 	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
-			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node, Channel: w.Channel,
+			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node,
 				Verdict: wire.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
 			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
 				return err
 			}
 		}
-		code, _ := reason.CodeOf(w.Err)
 		switch already := w.Code == reason.AlreadyRevoked; {
 		case w.Took() && r.Policy != "":
 			proved := fmt.Sprintf("verified at log index %d", w.LogIndex)
@@ -77,20 +69,20 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 			_, err := fmt.Fprintf(out, "revoked  %s  key %x and all its certificates, %s\n", path, key.KeyID(), proved)
 			return err // The revocation is on the log, so the other nodes do not matter.
 		case w.Took() && already:
-			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)", path, key.KeyID(), w.From())
+			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)", path, key.KeyID(), w.Node)
 			reported = true
 		case w.Took():
-			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)", path, key.KeyID(), w.From())
+			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)", path, key.KeyID(), w.Node)
 			reported = true
 		case w.Err == nil:
 			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
 			worst = cli.ExitNo
 		case reported && errors.Is(w.Err, context.Canceled):
-			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted", w.From(), cli.OthersWait)
-		case w.Channel != "" && code == reason.NotAuthenticated:
-			unaware = append(unaware, w)
+			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted", w.Node, cli.OthersWait)
 		default:
-			complain(w)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.Node), cli.Message(w.Err))
+			code, _ := cli.ExitCode(w.Err)
+			worst = min(worst, code) // A node's answer outranks another node's silence.
 		}
 	}
 	if reported {
@@ -99,9 +91,6 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	}
 	if err := cmd.Context().Err(); err != nil {
 		return err
-	}
-	for _, w := range unaware {
-		complain(w)
 	}
 	return cli.Exit(worst)
 }

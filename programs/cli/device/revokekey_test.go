@@ -84,12 +84,12 @@ func TestKeyIsSentToAllAtOnce(t *testing.T) {
 func TestHangingNodeIsGivenUp(t *testing.T) {
 	t.Parallel()
 	says := func(node string, after time.Duration, code reason.Code) cli.KeyRevoker {
-		return func(ctx context.Context, say func(cli.KeyRevocationResult)) {
+		return func(ctx context.Context) cli.KeyRevocationResult {
 			select {
 			case <-time.After(after):
-				say(cli.KeyRevocationResult{Node: node, Verdict: ledger.Verdict{Code: code}})
+				return cli.KeyRevocationResult{Node: node, Verdict: ledger.Verdict{Code: code}}
 			case <-ctx.Done():
-				say(cli.KeyRevocationResult{Node: node, Err: ctx.Err()})
+				return cli.KeyRevocationResult{Node: node, Err: ctx.Err()}
 			}
 		}
 	}

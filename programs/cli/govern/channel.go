@@ -13,13 +13,11 @@ import (
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
-	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/memberdir"
 )
 
 func newChannel() *cobra.Command {
-	cmd := cli.Noun("channel", "Create and join additional channels",
-		newChannelDraft(), newChannelCreate(), newChannelPropose(), newChannelAnnounce(), newChannelJoin(),
+	cmd := cli.Noun("channel", "Create and use additional channels",
+		newChannelDraft(), newChannelCreate(), newChannelPropose(), newChannelAnnounce(),
 		newChannelList(), newChannelProof(), newChannelConfigure(), newChannelReaders(), newChannelConsole(), newChannelImport(), newChannelDevices())
 	cmd.Long = `An additional channel is a separate ledger for some of the consortium's organisations, with its own organisations, rules and
 log. The members of the main channel vote to create it. Members outside it learn only its name, id and members, and store
@@ -31,10 +29,9 @@ To create a channel, run these commands in order:
   create    one member combines the signatures into a genesis block
   propose   one member proposes the channel, and the main channel's members vote
   announce  any member records on the main channel that the channel exists
-  join      each member of the channel adds it to its node
+  configure each member of the channel writes the configuration of its node
 
-A private channel serves only the readers that it lists, and any organisations can run it. Each member generates keys with
-quorate bootstrap keys first, and runs configure in place of join.`
+Every channel has its own nodes and keys. A private channel serves only the readers that it lists.`
 	return cmd
 }
 
@@ -50,9 +47,8 @@ func newChannelDraft() *cobra.Command {
 		Long: `Validate the genesis file of an additional channel, and write a draft for the channel's members to sign. The genesis
 file (docs/guides/member/genesis.md) must have the main channel's consortium name and a new channel name.
 
-The members of a private channel are any organisations of the main channel, with new keys from quorate bootstrap keys.
-Those of another channel must be members of the main channel, and keep their keys. If the main channel's members have
-changed since its genesis block, give --node and --policy to verify the current ones.
+The channel's members are any organisations of the main channel, with new keys from quorate bootstrap keys.
+If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.
 
 DIR/NAME holds the public keys that each organisation sent, such as admin-1.pub and admin-2.pub. The command
 generates no keys. Each organisation registers its line keys and service keys once the channel runs.`,
@@ -87,12 +83,12 @@ func newChannelCreate() *cobra.Command {
 		Short: "Build a channel's genesis block from its members' signatures",
 		Long: `Build and validate the genesis block of a draft that all of the channel's members have signed. DIR receives:
 
-  genesis.block  for quorate channel join or configure; give it only to the channel's members
+  genesis.block  for quorate channel configure; give it only to the channel's members
   proposal       for quorate channel propose
   policy         the channel's trust policy
 
 If the main channel's members have changed since its genesis block, give --node and --policy to verify the current ones.`,
-		Example: "  quorate channel create --main q/genesis.block --draft b2b.draft --block-key q/orgs/ca-a/block.key --out b2b ca-a.sig ca-b.sig",
+		Example: "  quorate channel create --main q/genesis.block --draft b2b.draft --block-key keys/block.key --out b2b ca-a.sig ca-b.sig",
 		Args:    cobra.MinimumNArgs(1),
 	}
 	main.Flags(cmd)
@@ -120,58 +116,5 @@ If the main channel's members have changed since its genesis block, give --node 
 		}
 		return cli.Summarise(object{"directory": out, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID), "block": fmt.Sprintf("%x", c.Genesis),
 			"members": d.Members().Names()}, "channel %s of %s has id %x; its genesis block has SHA-256 %x", c.Name, memberNames(d.Members()), c.ID, c.Genesis), nil
-	}, cli.ShowSummary)
-}
-
-func newChannelJoin() *cobra.Command {
-	var config, dir, name, listen, members string
-	var lost bool
-	cmd := &cobra.Command{
-		Use:   "join (--config FILE | --dir DIR --member NAME) [--listen HOST:PORT] [--member-sets SETS] [--lost] [--json] GENESIS.BLOCK",
-		Short: "Add an additional channel to a member's node",
-		Long: `Add an additional channel to the node of one of its members. The node starts the channel once the main channel has
-approved it, without a restart. It serves the channel at its usual address, unless you give --listen. Choose an address
-that members outside the channel cannot reach.
-
-A member that was added to the channel later must give --member-sets. Any member of the channel can write that file with
-quorate policy update --member-sets.
-
-Use --lost if the member has run this channel before and lost its data. It does what quorate recover does, but only for
-this channel.`,
-		Example: "  quorate channel join --config node.json --listen 10.1.2.3:8450 b2b/genesis.block\n  quorate channel join --dir q --member ca-a b2b/genesis.block",
-		Args:    cobra.ExactArgs(1),
-	}
-	cmd.Flags().StringVar(&config, "config", "", "configuration file of the member's node (docs/guides/member/node.md)")
-	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up created")
-	cmd.Flags().StringVar(&name, "member", "", "name of the member, with --dir")
-	cmd.Flags().StringVar(&listen, "listen", "", "host:port on which to serve the channel's API (default: the node's own address)")
-	cmd.Flags().StringVar(&members, "member-sets", "", "file with the channel's member sets, up to one that includes this member; not needed for an initial member")
-	cmd.Flags().BoolVar(&lost, "lost", false, "recover the channel after losing its data")
-	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (*cli.Summary, error) {
-		if config == "" {
-			if err := cli.Needs(map[string]string{"dir": dir, "member": name}); err != nil {
-				return nil, err
-			}
-		}
-		p, err := memberdir.FindChannels(config, dir, name)
-		if err != nil {
-			return nil, err
-		}
-		raw, err := input.ReadSmall(a[0], ledger.MaxBlock)
-		if err != nil {
-			return nil, err
-		}
-		var sets []byte
-		if members != "" {
-			if sets, err = input.ReadSmall(members, ledger.MaxMemberChain); err != nil {
-				return nil, err
-			}
-		}
-		c, err := p.Add(raw, sets, member.ChannelSettings{Listen: listen}, lost)
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		return cli.Summarise(object{"member": p.Member, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID)},
-			"%s will take part in channel %s, id %x", p.Member, c.Name, c.ID), nil
 	}, cli.ShowSummary)
 }

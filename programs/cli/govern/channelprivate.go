@@ -28,8 +28,8 @@ func newChannelConfigure() *cobra.Command {
 	var genesis, member, dir string
 	cmd := &cobra.Command{
 		Use:   "configure --node URL... --policy FILE --genesis FILE --member NAME [--dir DIR] [--json] GENESIS.BLOCK",
-		Short: "Write the configuration of a member's node for a private channel",
-		Long: `Verify that the main channel has announced a private channel, which shows that the admins of every member consented.
+		Short: "Write the configuration of a member's node for an additional channel",
+		Long: `Verify that the main channel has announced a channel, which shows that the admins of every member consented.
 Then write node.json, the genesis block and the channel's trust policy to DIR, which has the keys from quorate bootstrap
 keys. Start the node with quorate node --init.
 
@@ -41,11 +41,11 @@ keys. Start the node with quorate node --init.
 	cmd.Flags().StringVar(&member, "member", "", "name of the member")
 	cmd.Flags().StringVar(&dir, "dir", ".", "the node's directory")
 	return cli.Query(cli.Require(cmd, "genesis", "member"), &r, func(cmd *cobra.Command, main *client.Client, a []string) (*cli.Summary, error) {
-		c, err := announcedPrivate(cmd.Context(), main, a[0])
+		c, err := announcedChannel(cmd.Context(), main, a[0])
 		if err != nil {
 			return nil, err
 		}
-		path, needsTLS, err := memberdir.ConfigurePrivate(dir, c, member, genesis, main.Name(), r.Nodes)
+		path, needsTLS, err := memberdir.ConfigureChannel(dir, c, member, genesis, main.Name(), r.Nodes)
 		if err != nil {
 			return nil, err
 		}
@@ -56,14 +56,11 @@ keys. Start the node with quorate node --init.
 	}, cli.ShowSummary)
 }
 
-// announcedPrivate reads a private channel's genesis block, and verifies its announcement on the main channel.
-func announcedPrivate(ctx context.Context, main *client.Client, block string) (*member.Channel, error) {
+// announcedChannel reads a channel's genesis block, and verifies its announcement on the main channel.
+func announcedChannel(ctx context.Context, main *client.Client, block string) (*member.Channel, error) {
 	c, err := member.ReadGenesis(block)
 	if err != nil {
 		return nil, err
-	}
-	if !c.Private() {
-		return nil, input.Usage(fmt.Errorf("channel %s is not private; use quorate channel join", c.Name))
 	}
 	all, err := main.Channels(ctx)
 	if err == nil && !slices.ContainsFunc(all, func(f client.ChannelInfo) bool {

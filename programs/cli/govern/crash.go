@@ -110,7 +110,7 @@ func (f *refuseFlags) reports(cmd *cobra.Command, c *client.Client) (out []wire.
 			cli.PrintLine(cmd.ErrOrStderr(), "! %v; ask that member whether its node has executed the block", err)
 			continue
 		}
-		out = append(out, page.Health)
+		out = append(out, *page)
 	}
 	return out
 }

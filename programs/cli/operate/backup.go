@@ -1,10 +1,8 @@
 package operate
 
 import (
-	"errors"
 	"io"
 	"path/filepath"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -19,8 +17,8 @@ func newBackup() *cobra.Command {
 	var config string
 	cmd := &cobra.Command{
 		Use:   "backup --config FILE BACKUP",
-		Short: "Back up the logs of all of a member's channels",
-		Long: `Write the log of every channel of this member to one file, and check it against the channel's checkpoint. Run the
+		Short: "Back up a node's log",
+		Long: `Write the node's log to one file, and check it against the channel's checkpoint. Run the
 command on the node's machine, as a user who can read its files. The node may be running. An existing file is replaced
 only when the new backup is complete.
 
@@ -29,21 +27,17 @@ The backup has no private keys and no configuration file. See docs/guides/member
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) ([]recovery.Copied, error) {
+	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*recovery.Copied, error) {
 		c, err := member.ReadConfig(config)
-		if err != nil {
-			return nil, err
-		}
-		channels, err := recovery.Channels(c)
 		if err != nil {
 			return nil, err
 		}
 		if err := input.CheckNotPrivateKey(args[0]); err != nil {
 			return nil, err
 		}
-		var done []recovery.Copied
+		var done recovery.Copied
 		err = durable.Write(args[0], 0o600, func(w io.Writer) (err error) {
-			done, err = recovery.Backup(cmd.Context(), w, channels)
+			done, err = recovery.Backup(cmd.Context(), w, recovery.ChannelOf(c))
 			return err
 		})
 		if err != nil {
@@ -52,7 +46,7 @@ The backup has no private keys and no configuration file. See docs/guides/member
 		if err := durable.WriteFile(filepath.Clean(c.Data)+member.BackupSuffix, nil, 0o600); err != nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "The backup is complete, but the node's metrics will not show it: %v", err)
 		}
-		return done, nil
+		return &done, nil
 	}, showCopied("backed up"))
 }
 
@@ -60,8 +54,8 @@ func newRestore() *cobra.Command {
 	var config string
 	cmd := &cobra.Command{
 		Use:   "restore --config FILE BACKUP",
-		Short: "Create a member's lost data directories from a backup",
-		Long: `Validate the logs in a backup, and create the data directory of each channel that has none. The backup may be old, and
+		Short: "Create a member's lost data directory from a backup",
+		Long: `Validate the log in a backup, and create the node's data directory from it. The backup may be old, and
 may be another member's. Then start the node while a quorum of the others is running. It signs nothing until they have
 reported what its keys signed after the backup, and it fetches the newer entries from them.
 
@@ -73,7 +67,7 @@ With a replica's configuration, the command creates the replica's data from a me
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	return cli.Command(cli.Require(cli.YesFlag(cmd), "config"), func(cmd *cobra.Command, args []string) ([]recovery.Copied, error) {
+	return cli.Command(cli.Require(cli.YesFlag(cmd), "config"), func(cmd *cobra.Command, args []string) (*recovery.Copied, error) {
 		c, err := member.ReadConfig(config)
 		if err != nil {
 			return nil, err
@@ -81,29 +75,20 @@ With a replica's configuration, the command creates the replica's data from a me
 		if err := cli.Confirm(cmd, "The lost data of %s will be restored from %s. No other copy of this node may be running.", c.Name(), args[0]); err != nil {
 			return nil, err
 		}
-		done, err := recovery.Restore(cmd.Context(), c, args[0])
-		if err == nil && !slices.ContainsFunc(done, func(x recovery.Copied) bool { return x.Skipped == "" }) {
-			err = input.Usage(errors.New("nothing was restored; move the existing data away first"))
+		done, err := recovery.Restore(cmd.Context(), recovery.ChannelOf(c), args[0])
+		if err != nil {
+			return nil, err
 		}
-		if err == nil && c.SoleMember() && c.Replica == nil {
+		if c.SoleMember() && c.Replica == nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. Run quorate recover plan before you start the node.")
 		}
-		if len(done) > 0 {
-			err = cli.AfterResult(err)
-		}
-		return done, err
+		return &done, nil
 	}, showCopied("restored"))
 }
 
-func showCopied(verb string) func(io.Writer, []recovery.Copied) error {
-	return func(out io.Writer, done []recovery.Copied) error {
-		for _, c := range done {
-			if c.Skipped != "" {
-				cli.PrintLine(out, "skipped channel %s: %s", c.Channel, c.Skipped)
-			} else {
-				cli.PrintLine(out, "%s channel %s: %d entries, log %d", verb, c.Channel, c.Entries, c.Log)
-			}
-		}
+func showCopied(verb string) func(io.Writer, *recovery.Copied) error {
+	return func(out io.Writer, c *recovery.Copied) error {
+		cli.PrintLine(out, "%s channel %s: %d entries, log %d", verb, c.Channel, c.Entries, c.Log)
 		return nil
 	}
 }

@@ -1,12 +1,9 @@
 package operate
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,19 +62,15 @@ func describeCheck(f *memberdir.DirectoryCheck, took time.Duration) *cli.Summary
 			differences++
 		}
 	}
-	for _, channel := range append([]string{""}, slices.Sorted(maps.Keys(f.Further))...) {
-		of := cmp.Or(f.Further[channel], f)
-		for i, s := range of.Sums {
-			name, node := of.Nodes[i], map[string]any{"member": of.Nodes[i], "height": s.Height, "size": s.Size, "certificates": s.Certificates, "records": s.Records}
-			if channel != "" {
-				name, node["channel"] = name+", channel "+channel, channel
-			}
-			line := fmt.Sprintf("%s: height %d, %d log entries, %d certificates, %d records compared", name, s.Height, s.Size, s.Certificates, s.Records)
-			if f.Deep {
-				line += fmt.Sprintf(", %d blocks validated again", s.Validated)
-			}
-			nodes, lines = append(nodes, node), append(lines, line)
+	for i, s := range f.Sums {
+		name := f.Nodes[i]
+		node := map[string]any{"member": name, "height": s.Height, "size": s.Size,
+			"certificates": s.Certificates, "records": s.Records}
+		line := fmt.Sprintf("%s: height %d, %d log entries, %d certificates, %d records compared", name, s.Height, s.Size, s.Certificates, s.Records)
+		if f.Deep {
+			line += fmt.Sprintf(", %d blocks validated again", s.Validated)
 		}
+		nodes, lines = append(nodes, node), append(lines, line)
 	}
 	total := "nothing differs"
 	if differences > 0 {

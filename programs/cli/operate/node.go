@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -134,7 +133,6 @@ func runMember(ctx context.Context, cfg member.MemberConfig, out io.Writer) erro
 		return member.ExplainOpen(err)
 	}
 	fmt.Fprintf(out, "ready %s member %s\n", m.URL, m.Name)
-	m.WatchChannels(Announce(out, m.Name))
 	select {
 	case <-ctx.Done():
 		return m.Stop()
@@ -143,17 +141,10 @@ func runMember(ctx context.Context, cfg member.MemberConfig, out io.Writer) erro
 	}
 }
 
-// Announce returns a callback that prints a ready line when an additional channel starts to serve clients.
-func Announce(out io.Writer, name string) func(url string, c *member.Channel) {
-	return func(url string, c *member.Channel) {
-		fmt.Fprintf(out, "ready %s member %s channel %s\n", url, name, c.Name)
-	}
-}
-
 func newRetry() *cobra.Command {
-	var config, channel string
+	var config string
 	cmd := &cobra.Command{
-		Use:   "retry --config FILE [--channel NAME]",
+		Use:   "retry --config FILE",
 		Short: "Make a halted node try its block again",
 		Long: `A node halts after it has crashed or been killed twice in the same block. Run this command on the node's machine to give
 it two more attempts, for example after you have given it more memory. The node may be running.
@@ -162,25 +153,17 @@ A node whose peers make the block final catches up by itself, and does not need 
 		Example: "  quorate node retry --config /etc/quorate/node.json",
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().StringVar(&channel, "channel", "", "the channel that has halted (default: the main channel)")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
 		c, err := member.ReadMemberConfig(config)
 		if err != nil {
 			return nil, err
 		}
-		dir := c.Data
-		if channel != "" && channel != c.Set.Channel {
-			if c.Channels == "" || !ledger.ValidName(channel) {
-				return nil, input.Usage(fmt.Errorf("%s does not run a channel %q", c.Member, channel))
-			}
-			dir = filepath.Join(c.Channels, channel, member.ChannelData)
-		}
-		height, err := node.Retry(vfs.Default, dir)
+		height, err := node.Retry(vfs.Default, c.Data)
 		if errors.Is(err, node.ErrNotHalted) {
-			return nil, input.Usage(fmt.Errorf("%s: %w; /readyz shows which channel has", dir, err))
+			return nil, input.Usage(fmt.Errorf("%s: %w", c.Data, err))
 		}
 		if err != nil {
-			return nil, fmt.Errorf("resetting the attempts in %s: %w", dir, err)
+			return nil, fmt.Errorf("resetting the attempts in %s: %w", c.Data, err)
 		}
 		return cli.Summarise(map[string]any{"member": c.Member, "height": height}, "%s will try height %d again", c.Member, height), nil
 	}, cli.ShowSummary)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -62,18 +61,17 @@ type planStep func(s *recovery.Survey, path string) (plan *offer.File, next stri
 
 // planCommand completes a command that surveys the copies of a channel's log, and then performs a step.
 func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
-	var config, channel string
+	var config string
 	var sources []string
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().StringVar(&channel, "channel", "", "the channel to continue (default: the main channel)")
 	cmd.Flags().StringArrayVar(&sources, "source", nil, "a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
-		c, err := findChannel(config, channel)
+		c, err := member.ReadMemberConfig(config)
 		if err != nil {
 			return nil, err
 		}
-		s, err := recovery.NewSurvey(cmd.Context(), c, sources)
+		s, err := recovery.NewSurvey(cmd.Context(), recovery.ChannelOf(c), sources)
 		if err != nil {
 			return nil, err
 		}
@@ -84,23 +82,6 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 		}
 		return describePlan(s.Sources, plan, next), nil
 	}, cli.ShowSummary)
-}
-
-// findChannel returns the named channel of the member that a configuration file describes, or else its main channel.
-func findChannel(config, name string) (recovery.Channel, error) {
-	c, err := member.ReadMemberConfig(config)
-	if err != nil {
-		return recovery.Channel{}, err
-	}
-	channels, err := recovery.Channels(c)
-	if err != nil {
-		return recovery.Channel{}, err
-	}
-	i := slices.IndexFunc(channels, func(x recovery.Channel) bool { return name == "" || x.Name == name })
-	if i < 0 {
-		return recovery.Channel{}, input.Usage(fmt.Errorf("%s has no directory for channel %q; run quorate node restore or quorate channel join --lost", c.Member, name))
-	}
-	return channels[i], nil
 }
 
 func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *cli.Summary {

@@ -52,7 +52,7 @@ A consortium's draft comes from quorate bootstrap draft. Each member signs with 
 the other members over a separate channel, such as the telephone, and returns the --out file to the author.
 
 A channel's draft comes from quorate channel draft, and also needs --main. If the main channel's members have changed,
-give --node and --policy. For a private channel, sign with the new governance key, and consent with as many --admin keys
+give --node and --policy. Sign with the new governance key, and consent with as many --admin keys
 as your organisation requires. To keep those keys apart, sign once for each, and return all the files.
 
 The command signs a member set or a draft only if you hold every key that it gives to you, because anyone with a
@@ -282,9 +282,7 @@ func (f *signFlags) checkDraft(d *ledger.ChannelDraft) error {
 	if d.Main == (ledger.Hash{}) {
 		return f.expect("the draft of a consortium", required, []string{"keys"})
 	}
-	if d.Consortium().Private {
-		required = append(required, "admin")
-	}
+	required = append(required, "admin")
 	if err := f.expect("the draft of a channel", required, []string{"main", "keys", "admin"}); err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ import (
 // checkPrivate checks the settings of a private channel's node, which must not show the channel to the network.
 func (c *Config) checkPrivate() error {
 	switch {
-	case !c.genesis.Private && len(c.MainNodes)+len(c.URLs) > 0:
-		return errors.New("main_nodes and urls are only for the node of a private channel")
+	case !c.genesis.Private && len(c.URLs) > 0:
+		return errors.New("urls is only for the node of a private channel")
 	case !c.genesis.Private:
 		return nil
 	case c.Monitor != "" && !isLoopback(c.Monitor):
@@ -31,6 +31,17 @@ func (c *Config) checkPrivate() error {
 			return fmt.Errorf("urls: %q is not a URL such as https://node.example:8440", text)
 		}
 		c.hosts = append(c.hosts, ledger.TokenHost(u))
+	}
+	return nil
+}
+
+// checkMainNodes checks the nodes from which a member of a further channel relays proofs.
+func (c *Config) checkMainNodes() error {
+	if c.genesis.Main == nil || c.Replica != nil {
+		if len(c.MainNodes) > 0 {
+			return errors.New("main_nodes is only for a member of a further channel")
+		}
+		return nil
 	}
 	quick := outbound.Named()
 	quick.Timeout = relayInterval

@@ -1,0 +1,171 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// HealthPrefix is the path of the readiness check, whose body is the health report.
+const HealthPrefix = "/readyz"
+
+// maxProbes limits concurrent health checks. One client may have a quarter of them. The limit is generous, because a
+// load balancer treats a refusal as a failure, and many load balancers may share one address.
+const maxProbes = 256
+
+// healthCacheTime is how long a health report is cached. Each report needs a turn of the node's main loop and two
+// signature checks per member.
+const healthCacheTime = 100 * time.Millisecond
+
+// progress is how far a node has got in starting.
+type progress struct {
+	network *peer.Network  // nil at first, and for a node without peers
+	node    *node.Node     // nil until the node is open; it then waits for its first quorum
+	serving bool           // the node serves clients
+	row     *ledger.Member // this member's entry in the current member set; nil until it serves, and at a replica
+}
+
+// nodeStatus reports the health of the process's node. It does so before the node is open, so that an operator can see
+// which members the node is waiting for.
+type nodeStatus struct {
+	cfg      MemberConfig
+	channel  *Channel
+	progress atomic.Pointer[progress]
+
+	lock       chan struct{} // a lock that a context can interrupt; guards the fields below
+	cached     wire.Health
+	cachedAt   time.Time
+	failingKey string // the file of the key that failed the last check
+}
+
+func newNodeStatus(cfg MemberConfig, channel *Channel) *nodeStatus {
+	s := &nodeStatus{cfg: cfg, channel: channel, lock: make(chan struct{}, 1)}
+	s.progress.Store(&progress{})
+	return s
+}
+
+// running returns the node, or nil if it does not serve clients yet.
+func (s *nodeStatus) running() *node.Node {
+	if p := s.progress.Load(); p.serving {
+		return p.node
+	}
+	return nil
+}
+
+// health returns the node's health report.
+func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
+	p := s.progress.Load()
+	if p.node == nil {
+		return s.starting(wire.Health{}, p.network), nil
+	}
+	select {
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
+	case <-ctx.Done():
+		return wire.Health{}, ctx.Err()
+	}
+	if time.Since(s.cachedAt) < healthCacheTime {
+		return s.cached, nil
+	}
+	h, err := p.node.Health(ctx)
+	if s.cfg.replica != nil {
+		s.cfg.replica.addHealth(&h)
+	}
+	if !p.serving {
+		// A starting node has no checkpoint yet, but the rest of its report is valid. The report is not cached, because
+		// it could outlive the ready line.
+		return s.starting(h, p.network), nil
+	}
+	if err == nil {
+		s.checkKeys(&h, p.row)
+		s.cached, s.cachedAt = h, time.Now()
+	}
+	return h, err
+}
+
+// starting marks a health report as that of a starting node, and adds the members that the node cannot reach.
+func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health {
+	h.Channel, h.Origin, h.Member = s.channel.Name, s.channel.Set.Origin(0), s.cfg.Name
+	h.Starting, h.OK = true, false
+	why := "opening the data directory"
+	if network != nil {
+		h.Unreached = network.Unreached()
+		why = "waiting for a quorum"
+	}
+	if len(h.Unreached) > 0 {
+		why += " (unreachable: " + strings.Join(h.Unreached, ", ") + ")"
+	}
+	h.Error = "starting: " + cmp.Or(h.Error, why)
+	return h
+}
+
+// checkKeys marks h as unhealthy if a key outside the process does not sign. Anybody may read h, so only the log has
+// the cause. The caller must hold s.lock.
+func (s *nodeStatus) checkKeys(h *wire.Health, row *ledger.Member) {
+	file, err := s.cfg.Keys.check(row)
+	if err != nil {
+		h.OK = false
+		h.Error = fmt.Sprintf("the module or agent that has %s is slow or gone; the node resumes when it returns", file)
+		if file != s.failingKey {
+			s.cfg.Log.Error("a key failed its check", "file", file, "err", err)
+		}
+	}
+	s.failingKey = file
+}
+
+// logWaiting logs which members the node is waiting for, and again whenever that changes. It returns
+// when the node is healthy for the first time, or when ctx ends.
+func (s *nodeStatus) logWaiting(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for last := ""; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		h, err := s.health(ctx)
+		if err != nil || h.OK {
+			return
+		}
+		if h.Error != last && strings.Contains(h.Error, "unreachable: ") {
+			s.cfg.Log.Warn(h.Error)
+			last = h.Error
+		}
+	}
+}
+
+// readiness serves /readyz. It answers 200 if the node is healthy and 503 otherwise, with the report as the body.
+// /readyz/CHANNEL does the same, but only if the node runs that channel.
+func readiness(channel string, health func(context.Context) (wire.Health, error)) http.Handler {
+	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name, named := strings.CutPrefix(r.URL.Path, HealthPrefix+"/"); named && name != channel {
+			problem.Write(w, reason.New(reason.UnknownChannel, "%q", name))
+			return
+		}
+		h, err := health(r.Context())
+		if err != nil {
+			problem.Write(w, reason.New(reason.Stopping, ""))
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		if !h.OK {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		e := json.NewEncoder(w)
+		e.SetIndent("", "  ")
+		_ = e.Encode(h) // The client may have disconnected.
+	}))
+}

@@ -1,0 +1,139 @@
+package member
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+)
+
+// nodeKeys holds the six private keys that a node uses. The node never has the member's governance key.
+type nodeKeys struct {
+	Log, Cosigning, Block crypto.Signer // Ed25519
+	tls, Responder        crypto.Signer
+	mldsa                 crypto.Signer
+	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
+}
+
+// nodePurposes lists the purposes of the keys in nodeKeys.
+var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder, ledger.KeyMLDSA}
+
+// ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
+// active.
+func ReadKeys(dir string) (*nodeKeys, error) {
+	k := nodeKeys{more: &nodeKeys{}}
+	for _, purpose := range nodePurposes {
+		now, next := bootstrap.KeyFiles(dir, purpose)
+		if err := k.read(now, purpose); err != nil {
+			return nil, err
+		}
+		if err := k.more.read(next, purpose); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return &k, nil
+}
+
+func (k *nodeKeys) read(path string, purpose uint64) error {
+	key, err := keystore.Open(path)
+	if err != nil {
+		return err
+	}
+	switch purpose { // All other purposes require Ed25519.
+	case ledger.KeyTLS:
+		k.tls = key
+		return nil
+	case ledger.KeyResponder:
+		k.Responder = key
+		return nil
+	case ledger.KeyMLDSA:
+		k.mldsa = key
+		return nil
+	}
+	if _, ok := key.Public().(ed25519.PublicKey); !ok {
+		return fmt.Errorf("%s is not an Ed25519 key", filepath.Base(path))
+	}
+	switch purpose {
+	case ledger.KeyLog:
+		k.Log = key
+	case ledger.KeyCosigning:
+		k.Cosigning = key
+	case ledger.KeyBlock:
+		k.Block = key
+	}
+	return nil
+}
+
+// ResponderIn returns the current or next responder key, whichever matches the member's entry in a member set.
+func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
+	for _, key := range []crypto.Signer{k.Responder, k.more.Responder} {
+		if key == nil {
+			continue
+		}
+		if spki, err := ca.SPKI(key.Public()); err == nil && bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
+			return key, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
+}
+
+// check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign. A replica
+// has no entry.
+func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
+	if row == nil {
+		return bootstrap.MemberKeys[ledger.KeyResponder], keystore.Check(k.Responder)
+	}
+	for _, keys := range []*nodeKeys{k, k.more} {
+		for purpose, key := range []crypto.Signer{ledger.KeyLog: keys.Log, ledger.KeyCosigning: keys.Cosigning, ledger.KeyBlock: keys.Block,
+			ledger.KeyTLS: keys.tls, ledger.KeyResponder: keys.Responder} {
+			if key == nil {
+				continue
+			}
+			if spki, _ := ca.SPKI(key.Public()); !bytes.Equal(spki, row.Keys[uint64(purpose)]) {
+				continue // After a rotation, the old key may be deleted.
+			}
+			if err := keystore.Check(key); err != nil {
+				return bootstrap.MemberKeys[uint64(purpose)], err
+			}
+		}
+	}
+	return "", nil
+}
+
+// withResponderKey returns a copy of cfg whose responder key matches the member's entry in a member set.
+func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, error) {
+	if cfg.replica != nil {
+		return cfg, nil
+	}
+	key, err := cfg.Keys.ResponderIn(row)
+	if err != nil {
+		return cfg, input.Usage(fmt.Errorf("keys: %w", err))
+	}
+	keys := *cfg.Keys
+	keys.Responder, cfg.Keys = key, &keys
+	return cfg, nil
+}
+
+// absenceSigner returns the signer of statements that a certificate is not published. It uses the member's responder key.
+func absenceSigner(cfg MemberConfig, row *ledger.Member) (api.AbsenceSigner, error) {
+	cfg, err := cfg.withResponderKey(row)
+	if err != nil {
+		return api.AbsenceSigner{}, err
+	}
+	key, err := ledger.NewSigner(cfg.Keys.Responder, row.Keys[ledger.KeyResponder])
+	if err != nil {
+		return api.AbsenceSigner{}, fmt.Errorf("the responder key: %w", err)
+	}
+	return api.AbsenceSigner{Member: row.Number, Key: key}, nil
+}
