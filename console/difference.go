@@ -201,7 +201,7 @@ func (r *request) fieldValue(name, value string) cell {
 			if number, err := strconv.ParseUint(item, 10, 64); err == nil && r.members.ByNumber(number) != nil {
 				items[i] = r.memberName(number).Text
 			}
-		case "owner", "organisation", "namespace", "namespaces", "parent", "target":
+		case "owner", "organisation", "namespace", "namespaces", "target":
 			items[i] = r.nameOf(item)
 		}
 	}

@@ -108,19 +108,16 @@ func (r *request) namespaces() error {
 
 // namespaceTable lists the namespaces of an owner, or all if the owner is zero.
 func (r *request) namespaceTable(title string, owner ledger.OrgID) {
-	s := r.table(title, "", "Namespace", "Type", "Owner", "Status", "Delegated by", "Log index")
+	s := r.table(title, "", "Namespace", "Type", "Owner", "Status", "Log index")
 	listRecords(r, s, record.KindNamespace, "namespace", func(_ []byte, n *record.GrantedNamespace) []cell {
 		if !owner.IsZero() && n.Owner != owner {
 			return nil
 		}
-		status, delegator := "active", cell{}
+		status := "active"
 		if n.Ended != 0 {
 			status = "ended"
 		}
-		if n.Delegator != nil {
-			delegator = r.orgLink(*n.Delegator)
-		}
-		return []cell{mono(n.Value), text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.badge(status), delegator, r.entryLink(n.LogIndex)}
+		return []cell{mono(n.Value), text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.badge(status), r.entryLink(n.LogIndex)}
 	})
 	slices.SortFunc(s.Rows, func(a, b []cell) int {
 		return cmp.Or(cmp.Compare(a[2].Text, b[2].Text), cmp.Compare(a[1].Text, b[1].Text), cmp.Compare(a[0].Text, b[0].Text))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,15 +15,9 @@ import (
 // namespaceLifetime is how long the service uses a list of namespaces. The ledger checks every name again.
 const namespaceLifetime = 10 * time.Second
 
-// A zone is a DNS domain that a namespace covers.
-type zone struct {
-	domain string
-	ours   bool // the operator owns the namespace, and the CA is registered for it
-}
-
 type namespaceCache struct {
 	turn   chan struct{} // a lock for the fields below: it contains a value while a caller uses them
-	lists  [][]zone      // as several nodes report them, because a node can leave a namespace out
+	lists  [][]string    // as several nodes report them, because a node can leave a namespace out
 	loaded time.Time
 }
 
@@ -34,30 +27,20 @@ func (s *Service) checkOwned(ctx context.Context, names ...string) error {
 		return unavailable(err)
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(lists, func(zones []zone) bool { return owns(zones, name) }) {
+		if !slices.ContainsFunc(lists, func(zones []string) bool { return owns(zones, name) }) {
 			return reason.New(reason.NameNotAllowed, "%s is outside the namespaces of this operator's CA", name)
 		}
 	}
 	return nil
 }
 
-// owns reports whether the most specific zone of a name is the operator's. A wildcard must not match the name of
-// another organisation's zone.
-func owns(zones []zone, name string) bool {
-	var best zone
-	for _, z := range zones {
-		if _, parent, _ := strings.Cut(z.domain, "."); !z.ours && name == "*."+parent {
-			return false
-		}
-		if len(z.domain) > len(best.domain) && strings.HasSuffix("."+name, "."+z.domain) {
-			best = z
-		}
-	}
-	return best.ours
+// owns reports whether a name lies in one of the zones.
+func owns(zones []string, name string) bool {
+	return slices.ContainsFunc(zones, func(zone string) bool { return ledger.WithinDNS(name, zone) })
 }
 
 // zones returns the list of zones from each source that has one. It fails if none has.
-func (s *Service) zones(ctx context.Context) ([][]zone, error) {
+func (s *Service) zones(ctx context.Context) ([][]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	c := &s.names
@@ -71,7 +54,7 @@ func (s *Service) zones(ctx context.Context) ([][]zone, error) {
 		return c.lists, nil
 	}
 	sources := s.cfg.Ledger.Sources()
-	lists, errs := make([][]zone, len(sources)), make([]error, len(sources))
+	lists, errs := make([][]string, len(sources)), make([]error, len(sources))
 	var wg sync.WaitGroup
 	for i, source := range sources {
 		wg.Go(func() { lists[i], errs[i] = s.readZones(ctx, source) })
@@ -84,7 +67,7 @@ func (s *Service) zones(ctx context.Context) ([][]zone, error) {
 	return c.lists, nil
 }
 
-func (s *Service) readZones(ctx context.Context, source *client.Client) ([]zone, error) {
+func (s *Service) readZones(ctx context.Context, source *client.Client) ([]string, error) {
 	authorities, err := source.Authorities(ctx)
 	if err != nil {
 		return nil, err
@@ -101,19 +84,15 @@ func (s *Service) readZones(ctx context.Context, source *client.Client) ([]zone,
 	return zonesOf(all, s.cfg.Operator, authorities[i].Namespaces), nil
 }
 
-// zonesOf returns the operator's zones, and the zones of others that lie inside them.
-func zonesOf(all []client.Namespace, operator ledger.OrgID, registered []ledger.OrgID) []zone {
-	var ours, others []zone
+// zonesOf returns the DNS domains of the operator's namespaces for which its CA is registered.
+func zonesOf(all []client.Namespace, operator ledger.OrgID, registered []ledger.OrgID) []string {
+	var ours []string
 	for _, n := range all {
-		for _, domain := range Domains(n) {
-			if n.Owner == operator && slices.Contains(registered, n.ID) {
-				ours = append(ours, zone{domain, true})
-			} else {
-				others = append(others, zone{domain, false})
-			}
+		if n.Owner == operator && slices.Contains(registered, n.ID) {
+			ours = append(ours, Domains(n)...)
 		}
 	}
-	return append(ours, slices.DeleteFunc(others, func(z zone) bool { return !owns(ours, z.domain) })...)
+	return ours
 }
 
 // Domains returns the DNS domains that a namespace covers. Those of a PLMN are defined by 3GPP TS 23.003 clause 28, and

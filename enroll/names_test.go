@@ -16,14 +16,13 @@ func TestZones(t *testing.T) {
 	}
 	zones := zonesOf([]client.Namespace{
 		namespace(1, us, "op.example", 0),
-		namespace(2, them, "delegated.op.example", 0),
-		namespace(3, them, "returned.op.example", 9),
+		namespace(3, us, "ended.example", 9),
 		namespace(4, us, "unregistered.example", 0),
 		namespace(5, them, "sold.example", 0),
-	}, us, []ledger.OrgID{{1}, {5}})
+	}, us, []ledger.OrgID{{1}, {3}, {5}})
 	for name, want := range map[string]bool{"op.example": true, "a.op.example": true, "shop.example": false,
-		"a.delegated.op.example": false, "a.returned.op.example": true, "unregistered.example": false, "sold.example": false,
-		"*.a.op.example": true, "*.op.example": false} {
+		"a.ended.example": false, "unregistered.example": false, "sold.example": false,
+		"*.a.op.example": true, "*.op.example": true, "*.example": false} {
 		if owns(zones, name) != want {
 			t.Errorf("owns(%s) = %v", name, !want)
 		}

@@ -9,14 +9,13 @@ import (
 // Operations that change existing registrations.
 const (
 	OpOrganisationChange Op = 71 // in a proposal; an organisation's admins may also change their own keys
-	OpNamespaceChange    Op = 72 // in a proposal; a delegator may also withdraw its delegation
+	OpNamespaceChange    Op = 72 // only in a proposal
 	OpBulkRevocation     Op = 73 // in a proposal, or signed by the owner's admins
 )
 
 // Limits on the changes that admins can make without a vote.
 const (
-	MaxDelegations              = 256 // active namespaces delegated from one namespace
-	MaxBulkRevocationsPerTarget = 64  // bulk revocations per line key or organisation
+	MaxBulkRevocationsPerTarget = 64 // bulk revocations per line key or organisation
 	// MaxBulkRevocationsPerTx bounds the bulk revocations in one transaction, including those in its proposals. Each
 	// may revoke every certificate that a key has endorsed, and every member must do that before the next block.
 	MaxBulkRevocationsPerTx = 16
@@ -24,9 +23,6 @@ const (
 	// because each stays in every member's memory. The members can still replace the admin keys by vote, and the keys
 	// from before that vote no longer count.
 	MaxOrganisationKeys = 1024
-	// MaxDelegated bounds the namespaces that one organisation has delegated, including those that have ended. They
-	// stay in memory as well, and a delegated namespace may be delegable again.
-	MaxDelegated = 1024
 )
 
 // CountBulkRevocations counts the bulk revocations among the operation bodies, including those inside proposals.
@@ -149,12 +145,11 @@ func AdminMessage(org OrgID, spki []byte) []byte {
 type NamespaceAction uint64
 
 const (
-	EndNamespace      NamespaceAction = 1 // also ends all namespaces delegated from it
+	EndNamespace      NamespaceAction = 1 // frees its names
 	TransferNamespace NamespaceAction = 2 // changes the owner; published certificates keep their endorser
 )
 
-// NamespaceChange ends a namespace or transfers it to another organisation. When a delegated namespace ends, its names
-// return to the parent namespace.
+// NamespaceChange ends a namespace or transfers it to another organisation.
 type NamespaceChange struct {
 	Namespace OrgID           `cbor:"1,keyasint"`
 	Action    NamespaceAction `cbor:"2,keyasint"`

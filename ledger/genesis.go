@@ -36,10 +36,9 @@ type GenesisMember struct {
 
 // GenesisNamespace is a namespace and the name of its owner.
 type GenesisNamespace struct {
-	Owner     string
-	Type      uint64
-	Value     string
-	Delegable bool
+	Owner string
+	Type  uint64
+	Value string
 }
 
 // GenesisLineKey is a line key or a service key. With RightPublish, it gets all namespaces of its owner.
@@ -103,7 +102,7 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 		if n.Type != NamespaceE164 { // No certificate names a phone number.
 			owned[n.Owner] = append(owned[n.Owner], RecordID(seed, uint16(1+len(f.Organisations)+i)))
 		}
-		bodies = append(bodies, EncodeBody(OpNamespace, Namespace{Owner: orgs[n.Owner], Type: n.Type, Value: n.Value, Delegable: n.Delegable}))
+		bodies = append(bodies, EncodeBody(OpNamespace, Namespace{Owner: orgs[n.Owner], Type: n.Type, Value: n.Value}))
 	}
 	for _, l := range f.LineKeys {
 		k := l.LineKey

@@ -24,7 +24,7 @@ const (
 	OpReturn       Op = 7
 	OpConsortium   Op = 64 // genesis only
 	OpOrganisation Op = 65 // only in genesis or in a proposal
-	OpNamespace    Op = 66 // in genesis or in a proposal; the parent's owner signs a delegation
+	OpNamespace    Op = 66 // only in genesis or in a proposal
 	OpLineKey      Op = 67 // in genesis, or signed by the organisation's admins
 	OpRule         Op = 76 // only within a proposal
 )
@@ -184,12 +184,10 @@ const MaxRangeDigits = 9
 
 // Namespace grants an organisation the right to use a set of names.
 type Namespace struct {
-	Owner     OrgID     `cbor:"1,keyasint"`
-	Type      uint64    `cbor:"2,keyasint"`
-	Value     string    `cbor:"3,keyasint"`           // at most 253 bytes
-	Parent    *OrgID    `cbor:"4,keyasint,omitempty"` // the namespace from which this one is delegated
-	Delegable bool      `cbor:"5,keyasint,omitempty"` // its owner's admins may delegate parts of it
-	Evidence  *Evidence `cbor:"6,keyasint,omitempty"` // how control was checked
+	Owner    OrgID     `cbor:"1,keyasint"`
+	Type     uint64    `cbor:"2,keyasint"`
+	Value    string    `cbor:"3,keyasint"`           // at most 253 bytes
+	Evidence *Evidence `cbor:"6,keyasint,omitempty"` // how control was checked
 }
 
 // A Range is a range of device serial numbers. Each consists of Prefix followed by a decimal number from Low to High.

@@ -62,13 +62,6 @@ var (
 		"The organisation is a member. Remove it from the member set first.")
 	UnknownLineKey = code(333, "unknown-line-key",
 		"No line key has this id.")
-	NotDelegable = code(334, "not-delegable",
-		"This namespace's grant or type does not allow delegation.")
-	NotWithinParent = code(335, "not-within-parent",
-		"A delegated namespace must lie within its parent and have the same type. A PLMN delegates DNS names.")
-	TooManyDelegations = code(336, "too-many-delegations",
-		"A namespace allows 256 active delegations, and an organisation 1,024 in its lifetime. A limit has been "+
-			"reached.")
 	AdminKeyPossession = code(337, "admin-key-possession",
 		"A new admin key did not sign its own registration, or its signature does not verify.")
 	NothingChanges = code(338, "nothing-changes",

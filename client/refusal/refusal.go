@@ -132,7 +132,7 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 		if p, ok := profile.ByID(uint16(x.publisher.Profile)); ok {
 			return "profile " + p.Name
 		}
-	case reason.NameNotOwned: // the name was delegated to another organisation, or the line key is not known
+	case reason.NameNotOwned: // the namespace has changed, or the line key is not known
 		return fmt.Sprintf("one of %q", slices.Concat(cert.DNSNames, cert.OtherHosts()))
 	case reason.SerialNotOwned, reason.DeviceHasAnotherKey, reason.DeviceRetired, reason.InstanceOfAnother, reason.InstanceHasAnotherName:
 		if id, ok := cert.Instance(); ok {

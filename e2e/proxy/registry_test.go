@@ -31,13 +31,6 @@ func registryCases() []commandCase {
 			})},
 
 		{"namespace list", "namespace list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
-		{"namespace delegate", "namespace delegate", (*world).newSubdomain, (*world).delegateArgs, signed, true, entryContains(func(w *world, subdomain string) []string {
-			return []string{`"owner":"` + w.org("op-one") + `"`, `"value":"` + subdomain + `"`, `"parent":"` + w.namespace("group.example") + `"`}
-		})},
-		{"namespace withdraw", "namespace withdraw", (*world).delegated, func(w *world, subdomain string) []string { return w.admins("dns:" + subdomain) }, signed, true,
-			entryContains(func(w *world, subdomain string) []string {
-				return []string{`"namespace":"` + w.namespace(subdomain) + `","action":"end"`}
-			})},
 
 		{"line list", "line list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
 		{"line register", "line register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
@@ -144,27 +137,6 @@ func (w *world) vendorWithNewAdmin() string {
 
 func (w *world) adminFields(org string) []string {
 	return []string{fmt.Sprintf(`"organisation":%q,"admins":[%q,%q],"admins_needed":1`, w.org(org), keyID(w.t, w.vendorFile(org, "admin-1")), keyID(w.t, w.vendorFile(org, "admin-2")))}
-}
-
-// newSubdomain returns a new name within a namespace that may be delegated.
-func (w *world) newSubdomain() string {
-	w.t.Helper()
-	if w.namespace("group.example") == "" {
-		w.enact(`{"namespace": {"owner": "acme-cells", "type": "dns", "value": "group.example", "delegable": true}}`)
-	}
-	w.serial++
-	return fmt.Sprintf("p%d.group.example", w.serial)
-}
-
-func (w *world) delegateArgs(subdomain string) []string {
-	return append(w.admins(subdomain), "op-one", "--parent", "dns:group.example")
-}
-
-func (w *world) delegated() string {
-	w.t.Helper()
-	subdomain := w.newSubdomain()
-	w.must("namespace delegate", w.delegateArgs(subdomain)...)
-	return subdomain
 }
 
 func (w *world) registerLineArgs(key string) []string {

@@ -22,8 +22,6 @@ type GrantedNamespace struct {
 	LogIndex uint64 `cbor:"20,keyasint"` // log index of the operation or proposal that granted it
 	Decision uint64 `cbor:"21,keyasint,omitempty"`
 	Ended    uint64 `cbor:"22,keyasint,omitempty"` // log index of the entry that ended it; 0 while it is active
-	// Delegator is the organisation that delegated the namespace, or nil if it has no parent.
-	Delegator *ledger.OrgID `cbor:"23,keyasint,omitempty"`
 }
 
 // Roles of a registered key.

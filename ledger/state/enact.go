@@ -146,9 +146,6 @@ func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error
 		}
 		e.addOrganisation(id, a, e.by)
 	case *ledger.Namespace:
-		if a.Parent != nil {
-			return reason.New(reason.RegistrationForm, "%q has a parent, so the parent's owner must delegate it instead of proposing it", a.Value), nil
-		}
 		if refusal := r.namespace(id, a); refusal != nil {
 			return refusal, nil
 		}

@@ -103,7 +103,7 @@ func checkCoverage(t *testing.T, m coverage) {
 			t.Errorf("no %s was accepted", op)
 		}
 	}
-	for _, op := range []ledger.Op{ledger.OpNamespace, ledger.OpOrganisationChange, ledger.OpNamespaceChange, ledger.OpBulkRevocation} {
+	for _, op := range []ledger.Op{ledger.OpOrganisationChange, ledger.OpBulkRevocation} {
 		if m.kinds[op] == 0 {
 			t.Errorf("no operation %d was accepted: %v", op, m.kinds)
 		}
@@ -123,14 +123,15 @@ func checkCoverage(t *testing.T, m coverage) {
 }
 
 func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m coverage)) {
-	delegable := func(f *ledger.GenesisConfig) {
+	withSpares := func(f *ledger.GenesisConfig) {
 		granted(f)
 		operators(f)
-		for i := range f.Namespaces {
-			f.Namespaces[i].Delegable = f.Namespaces[i].Type == ledger.NamespaceDNS
+		for _, name := range []string{"b.example", "c.example", "d.example"} { // for the members to end or transfer
+			spare := ledger.GenesisNamespace{Owner: "op-one", Type: ledger.NamespaceDNS, Value: name}
+			f.Namespaces = append(f.Namespaces, spare)
 		}
 	}
-	h := &history{chain: start(t, 4, ledgertest.Quotas{Day: 60, Total: 2000}, delegable), rng: rand.New(rand.NewPCG(seed, 1)), ders: map[string][]byte{},
+	h := &history{chain: start(t, 4, ledgertest.Quotas{Day: 60, Total: 2000}, withSpares), rng: rand.New(rand.NewPCG(seed, 1)), ders: map[string][]byte{},
 		orgs: map[string]ledger.OrgID{}}
 	for name := range holders {
 		h.orgs[name] = h.org(name)

@@ -338,12 +338,8 @@ func (val *validator) governed(tx *ledger.Parsed, x *Examined, at uint64, positi
 		return val.withdraw(tx, a, e)
 	case *ledger.LineKey:
 		return val.registerLine(tx, a, e)
-	case *ledger.Namespace:
-		return val.delegate(tx, a, position, e)
 	case *ledger.OrganisationChange:
 		return val.changeAdmins(tx, a, e)
-	case *ledger.NamespaceChange:
-		return val.endDelegation(tx, a, e)
 	case *ledger.BulkRevocation:
 		return val.bulkRevoke(tx, a, e)
 	case *ledger.Channel:

@@ -178,8 +178,6 @@ func (f *applier) operation(l *ledger.OpEntry, x *Examined, at uint64) error {
 		err = f.crashStatement(l, a, at)
 	case *ledger.OrganisationChange:
 		err = f.foldAdmins(l, a, at)
-	case *ledger.NamespaceChange:
-		err = f.foldEndDelegation(l, a, at)
 	case *ledger.BulkRevocation:
 		err = f.foldBulkRevocation(l, a, at)
 	case *ledger.Channel:

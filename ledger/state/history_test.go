@@ -30,8 +30,7 @@ type history struct {
 	key  string          // the device key of the last body
 	orgs map[string]ledger.OrgID
 
-	proposals []ledger.Vote  // a vote for each proposal on the log
-	delegated []ledger.OrgID // namespaces on the log that admins registered
+	proposals []ledger.Vote // a vote for each proposal on the log
 }
 
 func (h *history) device() (serial, suffix string) {
@@ -108,7 +107,7 @@ func (h *history) function(signer string) []byte {
 	return publishAs("nf", h.ders[at])
 }
 
-// registryChange returns a change of an organisation or a namespace, a delegation or a bulk revocation. Either the members
+// registryChange returns a change of an organisation or a namespace, a new namespace or a bulk revocation. Either the members
 // vote on it, or the owner's admins sign it.
 func (h *history) registryChange() (body []byte, voted bool, signers []string) {
 	acme, other := []string{adminOne, adminTwo}, []string{"other-cells/admin-1"}
@@ -136,14 +135,11 @@ func (h *history) registryChange() (body []byte, voted bool, signers []string) {
 		return orgChange(h.chain, "op-one", func(c *ledger.OrganisationChange) {
 			c.Admins, c.AdminM = []ledger.Admin{h.existingAdmin("op-one/admin-1"), h.admin(op, key)}, 1
 		}), false, []string{"op-one/admin-1"}
-	case 6, 7:
-		names := h.namespaces("acme-cells") // the DNS suffix is the first or the second id, depending on the genesis seed
-		return within(names[h.rng.IntN(len(names))], organisation(h.t, h.chain, "op-one"), fmt.Sprintf("%c.%s", 'b'+h.rng.IntN(5), dns)), false, acme
+	case 6:
+		return newDNS(organisation(h.t, h.chain, "op-one"), fmt.Sprintf("%c.example", 'b'+h.rng.IntN(5))), true, acme
 	}
-	id := ledger.OrgID{1}
-	if len(h.delegated) > 0 {
-		id = h.delegated[h.rng.IntN(len(h.delegated))]
-	}
+	ids := append(h.namespaces("op-one"), ledger.OrgID{1})
+	id := ids[h.rng.IntN(len(ids))]
 	if h.rng.IntN(4) == 0 {
 		return transfer(id, organisation(h.t, h.chain, []string{"acme-cells", "other-cells"}[h.rng.IntN(2)])), true, acme
 	}
@@ -294,9 +290,6 @@ func (h *history) note(entries [][]byte) {
 			continue
 		}
 		if _, args, err := ledger.ParseBody(e.Op.Body); err == nil {
-			if _, ok := args.(*ledger.Namespace); ok && e.Op.Effects.Authority == ledger.ByOwner {
-				h.delegated = append(h.delegated, e.Op.Effects.Namespaces...)
-			}
 			if _, ok := args.(*ledger.Propose); ok {
 				h.proposals = append(h.proposals, ledger.Vote{Proposal: uint64(len(h.all) + i), Digest: ledger.Sum(e.Op.Body)})
 			}

@@ -238,27 +238,3 @@ func organisation(t testing.TB, x *chain, name string) (id ledger.OrgID) {
 	t.Fatal("no organisation " + name)
 	return id
 }
-
-// TestFunctionsInDelegatedSubdomain checks that a network function's publisher must own both its home domain and its
-// names. Neither the parent's owner nor the delegate can therefore publish one in a delegated subdomain.
-func TestFunctionsInDelegatedSubdomain(t *testing.T) {
-	const home, part = "5gc.mnc016.mcc234.3gppnetwork.org", "slice7.5gc.mnc016.mcc234.3gppnetwork.org"
-	x := start(t, 4, plenty, granted)
-	acme, sub := organisation(t, x, "acme-cells"), organisation(t, x, "other-cells")
-	p := x.proposal(1, ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: acme, Type: ledger.NamespacePLMN, Value: "234016", Delegable: true}))
-	x.wantState(x.decide(p), ledger.ProposalInForce)
-	plmn := ledger.RecordID(ledger.ProposalSeed(p.Nonce, 1), 0)
-	register := func(owner ledger.OrgID, key string, ns ledger.OrgID, admins ...string) {
-		t.Helper()
-		l := lineOf(x, owner, key, ns)
-		l.Profiles = []uint64{uint64(profile.NF)}
-		expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, l), admins...), reason.Accepted)
-	}
-	register(acme, "acme-cells/line-9", plmn, adminOne, adminTwo)
-	register(sub, "other-cells/line-9", x.delegate(within(plmn, sub, part)), "other-cells/admin-1")
-	for _, line := range []string{"acme-cells/line-9", "other-cells/line-9"} {
-		expect(t, x.one(publishAs("nf", x.function(newKey(t), home, smf1, "smf1."+part)), line), reason.NameNotOwned)
-	}
-	register(sub, "other-cells/line-10", x.delegate(within(plmn, sub, "ims.mnc016.mcc234.3gppnetwork.org")), "other-cells/admin-1")
-	expect(t, x.one(publishAs("nf", x.function(newKey(t), "ims.mnc016.mcc234.3gppnetwork.org", smf1, "smf1.ims.mnc016.mcc234.3gppnetwork.org")), "other-cells/line-10"), reason.Accepted)
-}

@@ -2,8 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -73,26 +71,11 @@ func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *
 }
 
 // operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial
-// belongs to its vendor, so it needs no namespace here. A wildcard must not match a name that was delegated to another
-// organisation.
+// belongs to its vendor, so it needs no namespace here.
 func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	names := *cert
 	names.DeviceSerial = ""
-	used, refusal := r.ownNames(ca, prof, &names)
-	if refusal != nil {
-		return nil, refusal
-	}
-	for _, name := range cert.DNSNames {
-		base, wildcard := strings.CutPrefix(name, "*.")
-		matches := func(n *ledger.Namespace) bool {
-			_, parent, _ := strings.Cut(n.Value, ".")
-			return parent == base
-		}
-		if wildcard && slices.ContainsFunc(used, func(id ledger.OrgID) bool { return r.delegatedAway(id, matches) }) {
-			return nil, reason.New(reason.NameNotOwned, "%q", name)
-		}
-	}
-	return used, nil
+	return r.ownNames(ca, prof, &names)
 }
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The

@@ -8,27 +8,20 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 )
 
-// This file finds the active namespaces that cover a name. One organisation can delegate a thousand namespaces without
-// a vote, so the cost of a search must depend only on the name.
+// This file finds the active namespaces that cover a name. A contract pays a fixed price for a search, so its cost
+// must depend only on the name.
 
-// A nameKey is a key of the index of active namespaces. Its kind is a type of namespace, or wildcardBase.
+// A nameKey is a key of the index of active namespaces. Its kind is a type of namespace.
 type nameKey struct {
 	kind  uint64
 	value string
 }
 
-// wildcardBase is the kind of key that lists the DNS namespaces one label below a domain.
-const wildcardBase = 1 << 32
-
 // nameKeys returns the keys under which the index lists a namespace.
 func nameKeys(n *ledger.Namespace) []nameKey {
 	keys := []nameKey{{n.Type, n.Value}}
-	switch n.Type {
-	case ledger.NamespaceDNS:
-		_, base, _ := strings.Cut(n.Value, ".")
-		keys = append(keys, nameKey{wildcardBase, base})
-	case ledger.NamespacePLMN:
-		for _, domain := range domains(n) {
+	if n.Type == ledger.NamespacePLMN {
+		for _, domain := range plmnDomains(n.Value) {
 			keys = append(keys, nameKey{ledger.NamespaceDNS, domain})
 		}
 	}
@@ -37,7 +30,7 @@ func nameKeys(n *ledger.Namespace) []nameKey {
 
 // setListed adds an id to the list under a key, or removes it. Other states share the list, so setListed copies it. It
 // sorts it, so that a state loaded from disk has the same order.
-func setListed[K comparable](lists map[K][]ledger.OrgID, key K, id ledger.OrgID, listed bool) {
+func setListed(lists map[nameKey][]ledger.OrgID, key nameKey, id ledger.OrgID, listed bool) {
 	list := slices.DeleteFunc(slices.Clone(lists[key]), func(x ledger.OrgID) bool { return x == id })
 	if listed {
 		list = append(list, id)
@@ -50,8 +43,7 @@ func setListed[K comparable](lists map[K][]ledger.OrgID, key K, id ledger.OrgID,
 
 func compareIDs(a, b ledger.OrgID) int { return slices.Compare(a[:], b[:]) }
 
-// dnsNamespace returns the most specific active namespace that covers a DNS name, which decides who owns the name. The
-// record is nil if there is none.
+// dnsNamespace returns the active namespace that covers a DNS name. The record is nil if there is none.
 func (r *registry) dnsNamespace(name string) (ledger.OrgID, *record.GrantedNamespace) {
 	for more := true; more; _, name, more = strings.Cut(name, ".") {
 		if ids := r.named[nameKey{ledger.NamespaceDNS, name}]; len(ids) > 0 {

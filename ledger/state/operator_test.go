@@ -161,8 +161,6 @@ func TestIssueChecksTheCertificate(t *testing.T) {
 		return func(c *x509.Certificate) { c.URIs = []*url.URL{{Opaque: u}} }
 	}
 	x := startOperators(t, nil)
-	_, namespaces := x.ids()
-	x.wantAccepted(within(namespaces["op-one.example"], x.org("op-two"), "partner.lent.op-one.example"), one)
 	x.publish(x.c.Device("ACME-2", dns, 0))
 	for _, c := range []struct {
 		name, device, key string
@@ -173,7 +171,6 @@ func TestIssueChecksTheCertificate(t *testing.T) {
 		{"a new key", "ACME-1", "new", nil, reason.Accepted},
 		{"own name", "", "server", nil, reason.Accepted},
 		{"wildcard", "", "server", names("*.op-one.example"), reason.Accepted},
-		{"wildcard over a delegated name", "", "server", names("*.lent.op-one.example"), reason.NameNotOwned},
 		{"wildcard above the namespace", "", "server", names("*.example.com"), reason.NameNotOwned},
 		{"wildcard for a device", "ACME-1", "new", names("*.op-one.example"), reason.DNSName},
 		{"another operator's name", "", "server", names("a.op-one.example", "a.op-two.example"), reason.NameNotOwned},

@@ -211,7 +211,7 @@ func (s *State) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
 }
 
 // lastAdminReset returns the log index of the last vote by which the members gave an organisation an admin key, or 0. A
-// thief of the earlier admin keys may have used up the limits on keys, CAs and delegations, so registrations before
+// thief of the earlier admin keys may have used up the limits on keys and CAs, so registrations before
 // that index do not count against them.
 func (r *registry) lastAdminReset(org ledger.OrgID) (index uint64) {
 	for _, k := range r.keys {

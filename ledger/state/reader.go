@@ -159,7 +159,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 	genesis := r.head.Height == 0
 	switch x.Args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
-		*ledger.NamespaceChange, *ledger.BulkRevocation, *ledger.Channel, *ledger.CA, *ledger.CrashStatement, *ledger.Rework, ledger.LifecycleStep:
+		*ledger.BulkRevocation, *ledger.Channel, *ledger.CA, *ledger.CrashStatement, *ledger.Rework, ledger.LifecycleStep:
 		if genesis {
 			return fmt.Errorf("the operation is not allowed in genesis")
 		}
@@ -167,7 +167,7 @@ func (r *reader) checkPosition(x *Examined, position uint64) error {
 		if genesis {
 			return fmt.Errorf("genesis cannot call contracts or appoint keys")
 		}
-	case *ledger.LineKey, *ledger.Namespace, *ledger.Source:
+	case *ledger.LineKey, *ledger.Source:
 		if genesis && position == 0 {
 			return fmt.Errorf("a genesis operation is out of place")
 		}

@@ -20,9 +20,6 @@ func (f *applier) cloneRegistry() *registry {
 // register applies a registration made in genesis or by an organisation's admins.
 func (f *applier) register(l *ledger.OpEntry, args any, at uint64) error {
 	e := &l.Effects
-	if n, ok := args.(*ledger.Namespace); ok && f.head.Height > 0 {
-		return f.foldDelegation(l, n, at)
-	}
 	f.cloneRegistry()
 	switch a := args.(type) {
 	case *ledger.Consortium:

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -89,7 +88,7 @@ func (r *registry) newKey(spki []byte, owner ledger.OrgID, proven bool) *reason.
 	return nil
 }
 
-// reservedSuffixes cannot be registered as DNS namespaces. Only the owner of a PLMN can delegate names within them.
+// reservedSuffixes cannot be registered as DNS namespaces. Only the owner of a PLMN has names within them.
 var reservedSuffixes = []string{"3gppnetwork.org"}
 
 // namespace checks a new namespace that would have the given id.
@@ -104,13 +103,6 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		return reason.New(reason.UnknownOrganisation, "the owner of namespace %q", n.Value)
 	case r.orgs[n.Owner].State == ledger.OrgEnded:
 		return reason.New(reason.RegistrationForm, "the owner of namespace %q, %s, has ended", n.Value, r.orgs[n.Owner].Name)
-	case n.Delegable && !delegable(n.Type):
-		return form()
-	}
-	if n.Parent != nil {
-		if refusal := r.delegation(n); refusal != nil {
-			return refusal
-		}
 	}
 	switch n.Type {
 	case ledger.NamespaceSerial:
@@ -125,7 +117,7 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 			return form()
 		}
 		for _, s := range reservedSuffixes {
-			if n.Parent == nil && (ledger.WithinDNS(n.Value, s) || ledger.WithinDNS(s, n.Value)) {
+			if ledger.Overlap(n.Type, n.Value, s) {
 				return reason.New(reason.NamespaceReserved, "%q", n.Value)
 			}
 		}
@@ -156,15 +148,10 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 // enterprises is the OID arc under which IANA assigns private enterprise numbers.
 const enterprises = "1.3.6.1.4.1"
 
-// checkNoOverlap checks that a new namespace overlaps no active namespace of its type, except those that it is
-// delegated from.
+// checkNoOverlap checks that a new namespace overlaps no active namespace of its type.
 func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
-	from := map[*record.GrantedNamespace]bool{}
-	for id := n.Parent; id != nil; id = r.namespaces[*id].Parent {
-		from[r.namespaces[*id]] = true
-	}
 	for _, other := range r.namespaces {
-		if other.Type == n.Type && other.Ended == 0 && !from[other] && ledger.Overlap(n.Type, n.Value, other.Value) {
+		if other.Type == n.Type && other.Ended == 0 && ledger.Overlap(n.Type, n.Value, other.Value) {
 			return reason.New(reason.NamespaceOverlap, "%q overlaps %q of %s", n.Value, other.Value, r.orgs[other.Owner].Name)
 		}
 	}

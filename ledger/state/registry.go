@@ -22,7 +22,6 @@ type registry struct {
 	proposals  map[uint64]*record.Proposal       // open and waiting proposals, by log index
 	cas        map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
 	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
-	delegated  map[ledger.OrgID][]ledger.OrgID   // the active delegations of each namespace
 	named      map[nameKey][]ledger.OrgID        // the active namespaces by name
 	sets       []*memberSet                      // past and current sets, oldest first; copied on write
 	next       *memberSet                        // the set that the current block introduces, or nil
@@ -53,16 +52,25 @@ func newMemberSet(r record.StoredMemberSet) (*memberSet, error) {
 }
 
 func newRegistry() *registry {
-	return &registry{map[ledger.OrgID]*record.Org{}, map[ledger.OrgID]*record.GrantedNamespace{},
-		map[ledger.Hash]*record.RegisteredKey{}, map[uint64]*record.Proposal{}, map[ledger.Hash]*record.CA{}, map[ledger.Hash]ledger.OrgID{}, map[ledger.OrgID][]ledger.OrgID{},
-		map[nameKey][]ledger.OrgID{}, nil, nil, ledger.NewMemberHistory(), nil, ruleBook{},
-		map[string]*ledger.FurtherChannel{}, newCrashBook()}
+	return &registry{
+		orgs:       map[ledger.OrgID]*record.Org{},
+		namespaces: map[ledger.OrgID]*record.GrantedNamespace{},
+		keys:       map[ledger.Hash]*record.RegisteredKey{},
+		proposals:  map[uint64]*record.Proposal{},
+		cas:        map[ledger.Hash]*record.CA{},
+		caKeys:     map[ledger.Hash]ledger.OrgID{},
+		named:      map[nameKey][]ledger.OrgID{},
+		past:       ledger.NewMemberHistory(),
+		book:       ruleBook{},
+		channels:   map[string]*ledger.FurtherChannel{},
+		crashes:    newCrashBook(),
+	}
 }
 
 func (r *registry) clone() *registry {
-	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals), maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.delegated),
-		maps.Clone(r.named), r.sets, r.next, r.past, r.announced, r.book.clone(),
-		maps.Clone(r.channels), r.crashes.clone()}
+	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals),
+		maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.named), r.sets, r.next, r.past, r.announced,
+		r.book.clone(), maps.Clone(r.channels), r.crashes.clone()}
 }
 
 // addMemberSet makes m the current member set.
@@ -113,7 +121,7 @@ func (r *registry) countMembers(signers []ledger.Hash) (n uint64) {
 }
 
 // ownNames returns the namespaces that entitle a line key to a certificate's device serial, DNS names, home domain and
-// hardware type. A namespace does not cover names that were delegated from it.
+// hardware type.
 func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
 	var used []ledger.OrgID
 	use := func(id ledger.OrgID) {
@@ -124,7 +132,7 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 	covered := func(kind uint64, covers func(*ledger.Namespace) bool) bool {
 		for _, id := range line.Namespaces {
 			ns := r.activeNamespace(id)
-			if ns == nil || ns.Owner != line.Owner || ns.Type != kind || !covers(&ns.Namespace) || r.delegatedAway(id, covers) {
+			if ns == nil || ns.Owner != line.Owner || ns.Type != kind || !covers(&ns.Namespace) {
 				continue
 			}
 			use(id)
@@ -140,14 +148,13 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 			return nil, reason.New(reason.SerialOutOfRange, "%q", serial)
 		}
 	}
-	// Only the most specific namespace of a name counts, and a wildcard must not match another owner's names.
 	ownDNS := func(name string) bool {
 		id, ns := r.dnsNamespace(name)
 		if ns == nil || ns.Owner != line.Owner || !slices.Contains(line.Namespaces, id) {
 			return false
 		}
 		use(id)
-		return !r.matchesForeign(name, line.Owner)
+		return true
 	}
 	for _, name := range cert.DNSNames {
 		if !ownDNS(name) {
@@ -173,12 +180,6 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 	return used, nil
 }
 
-// matchesForeign reports whether name is a wildcard that matches a domain of an organisation other than owner.
-func (r *registry) matchesForeign(name string, owner ledger.OrgID) bool {
-	base, wildcard := strings.CutPrefix(name, "*.")
-	return wildcard && r.anyOwner(nameKey{wildcardBase, base}, func(other ledger.OrgID) bool { return other != owner })
-}
-
 // ambiguousOwner reports whether another organisation could also publish a self-issued certificate. DNS names and
 // hardware types have one owner each, but several organisations may own a serial prefix. The first of them to see the
 // certificate, such as the leader, could take its key permanently.
@@ -189,21 +190,12 @@ func (s *State) ambiguousOwner(owner ledger.OrgID, cert *profile.Certificate) bo
 	return s.registry.anySerialOwner(cert.DeviceSerial, func(other ledger.OrgID) bool { return other != owner })
 }
 
-// domains returns the DNS domains of a namespace. The value of a PLMN namespace is six digits, the MCC and the padded
-// MNC. Its operator owns the names in the corresponding domain of 3gppnetwork.org (3GPP TS 23.003 clause 28.2). It also
-// owns those in pub.3gppnetwork.org, which phones use to find its gateways from the Internet (clauses 19.4.2.9 and
-// 28.3.2.2).
-func domains(n *ledger.Namespace) []string {
-	if n.Type != ledger.NamespacePLMN {
-		return []string{n.Value}
-	}
-	own := "mnc" + n.Value[3:] + ".mcc" + n.Value[:3]
+// plmnDomains returns the DNS domains of a PLMN, which is six digits: the MCC and the padded MNC. Its operator owns the
+// names in the corresponding domain of 3gppnetwork.org (3GPP TS 23.003 clause 28.2). It also owns those in
+// pub.3gppnetwork.org, which phones use to find its gateways from the Internet (clauses 19.4.2.9 and 28.3.2.2).
+func plmnDomains(plmn string) []string {
+	own := "mnc" + plmn[3:] + ".mcc" + plmn[:3]
 	return []string{own + ".3gppnetwork.org", own + ".pub.3gppnetwork.org"}
-}
-
-// inDomain reports whether a DNS name lies in one of a namespace's domains.
-func inDomain(name string, n *ledger.Namespace) bool {
-	return slices.ContainsFunc(domains(n), func(domain string) bool { return ledger.WithinDNS(name, domain) })
 }
 
 // inRange reports whether a serial is the range's prefix followed by a decimal number within the range. Leading zeros

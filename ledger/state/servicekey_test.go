@@ -28,7 +28,7 @@ func services(change func(*ledger.LineKey)) func(*ledger.GenesisConfig) {
 			if o.Name == "op-one" && change != nil {
 				change(&key)
 			}
-			f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceDNS, Value: o.Name + ".example", Delegable: true})
+			f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceDNS, Value: o.Name + ".example"})
 			f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: o.Name, Signer: c.Signer(o.Name + "/service"), LineKey: key})
 		}
 	}

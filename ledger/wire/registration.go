@@ -56,9 +56,7 @@ type Namespace struct {
 	Type  string `json:"type"`  // serial, dns, plmn, hardware
 	Value string `json:"value"`
 
-	Parent    string    `json:"parent,omitempty"`    // id of the namespace it is delegated from
-	Delegable bool      `json:"delegable,omitempty"` // its owner's admins may delegate parts of it
-	Evidence  *Evidence `json:"evidence,omitempty"`  // how control was checked
+	Evidence *Evidence `json:"evidence,omitempty"` // how control was checked
 }
 
 // LineKey describes a registered line key and its permissions.
@@ -159,10 +157,7 @@ func describeRegistration(args any, id ledger.OrgID) (kind string, r Registered)
 		kind, r.Organisation = "organisation", describeOrganisation(a, id)
 	case *ledger.Namespace:
 		kind, r.Namespace = "namespace", &Namespace{ID: id.String(), Owner: a.Owner.String(), Type: ledger.NamespaceTypeName(a.Type), Value: a.Value,
-			Delegable: a.Delegable, Evidence: describeEvidence(a.Evidence)}
-		if a.Parent != nil {
-			r.Namespace.Parent = a.Parent.String()
-		}
+			Evidence: describeEvidence(a.Evidence)}
 	case *ledger.LineKey:
 		kind, r.LineKey = "line-key", DescribeLineKey(a)
 	case *ledger.CA:

@@ -136,8 +136,7 @@ type namespaceForm struct {
 	Type  string `json:"type"`
 	Value string `json:"value"`
 
-	Delegable bool          `json:"delegable,omitempty"`
-	Evidence  *EvidenceForm `json:"evidence,omitempty"`
+	Evidence *evidenceForm `json:"evidence,omitempty"`
 }
 
 func (form *namespaceForm) encode(f *Encoder) ([]byte, error) {
@@ -152,12 +151,12 @@ func (form *namespaceForm) encode(f *Encoder) ([]byte, error) {
 	if kind == ledger.NamespacePLMN {
 		form.Value = bootstrap.PaddedPLMN(form.Value)
 	}
-	evidence, err := f.Evidence(form.Evidence)
+	evidence, err := f.evidence(form.Evidence)
 	if err != nil {
 		return nil, err
 	}
 	return ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: owner, Type: kind, Value: form.Value,
-		Delegable: form.Delegable, Evidence: evidence}), nil
+		Evidence: evidence}), nil
 }
 
 // owner returns the id of an organisation that is registered by this proposal or on the log.

@@ -110,8 +110,8 @@ func (form *organisationChangeForm) encode(f *Encoder) ([]byte, error) {
 	return ledger.EncodeBody(ledger.OpOrganisationChange, c), nil
 }
 
-// An EvidenceForm states, in a proposal file, how control of a namespace was checked.
-type EvidenceForm struct {
+// An evidenceForm states, in a proposal file, how control of a namespace was checked.
+type evidenceForm struct {
 	Method   string `json:"method"`   // dns, registry, contract
 	Document string `json:"document"` // path of the supporting document; only its SHA-256 is logged
 	Checked  string `json:"checked"`  // a date or a time
@@ -119,8 +119,8 @@ type EvidenceForm struct {
 
 var methods = map[string]uint64{"dns": ledger.MethodDNS, "registry": ledger.MethodRegistry, "contract": ledger.MethodContract}
 
-// Evidence validates form and hashes its document. It returns nil if form is nil.
-func (f *Encoder) Evidence(form *EvidenceForm) (*ledger.Evidence, error) {
+// evidence validates form and hashes its document. It returns nil if form is nil.
+func (f *Encoder) evidence(form *evidenceForm) (*ledger.Evidence, error) {
 	if form == nil {
 		return nil, nil
 	}
@@ -142,7 +142,7 @@ type namespaceChangeForm struct {
 	Namespace string        `json:"namespace"` // type:value, or id
 	Action    string        `json:"action"`
 	Owner     string        `json:"owner,omitempty"`
-	Evidence  *EvidenceForm `json:"evidence,omitempty"`
+	Evidence  *evidenceForm `json:"evidence,omitempty"`
 }
 
 func (form *namespaceChangeForm) encode(f *Encoder) ([]byte, error) {
@@ -156,7 +156,7 @@ func (form *namespaceChangeForm) encode(f *Encoder) ([]byte, error) {
 		return nil, err
 	}
 	c.Namespace = n.ID
-	if c.Evidence, err = f.Evidence(form.Evidence); err != nil {
+	if c.Evidence, err = f.evidence(form.Evidence); err != nil {
 		return nil, err
 	}
 	if action == ledger.TransferNamespace {

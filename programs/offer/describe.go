@@ -106,14 +106,6 @@ func (d *Directory) describe(op any) (*Description, error) {
 		}
 	case *ledger.Withdraw:
 		return summary("withdraw proposal %d", op.Proposal), nil
-	case *ledger.Namespace:
-		if op.Parent != nil {
-			return d.delegation(op), nil
-		}
-	case *ledger.NamespaceChange:
-		if op.Action == ledger.EndNamespace {
-			return summary("take back namespace %s and everything delegated from it", d.namespaceName(op.Namespace)), nil
-		}
 	case *ledger.OrganisationChange:
 		if !op.Granted() {
 			return d.admins(op), nil
@@ -276,16 +268,6 @@ func (d *Directory) bulkRevocation(op *ledger.BulkRevocation) *Description {
 	}
 	x.add("revokes", "its certificates at log index %d or later", op.From)
 	x.add("reason", "%s", ledger.ReasonName(op.Reason))
-	return x
-}
-
-func (d *Directory) delegation(op *ledger.Namespace) *Description {
-	x := summary("delegate namespace %s:%s to %s", ledger.NamespaceTypeName(op.Type), op.Value, d.orgName(op.Owner))
-	x.add("parent", "%s", d.namespaceName(*op.Parent))
-	x.add("delegable", "%t", op.Delegable)
-	if e := op.Evidence; e != nil {
-		x.add("control", "%s, checked %s, document SHA-256 %x", ledger.MethodName(e.Method), timestamp(e.Checked.Time()), e.Document)
-	}
 	return x
 }
 

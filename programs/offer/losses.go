@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -35,23 +34,10 @@ func (h *Registry) lostNames(c *wire.NamespaceChange) (lines []string, _ error) 
 	if err != nil {
 		return nil, err
 	}
-	parts := map[string][]client.Namespace{} // active namespaces, by the id of their parent
-	var lost []client.Namespace
 	for _, n := range all {
-		switch {
-		case n.Ended != 0:
-		case n.ID.String() == c.Namespace:
-			lost = append(lost, n)
-		case n.Parent != nil:
-			parts[n.Parent.String()] = append(parts[n.Parent.String()], n)
-		}
-	}
-	for ; len(lost) > 0; lost = lost[1:] {
-		n := lost[0]
-		lines = append(lines, fmt.Sprintf("- namespace %s %s of %s%s", ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
-		if id := n.ID.String(); c.Action == ledger.EndNamespace.String() { // Its delegations end too.
-			lost = append(lost, parts[id]...)
-			delete(parts, id) // A dishonest node could report a cycle.
+		if n.Ended == 0 && n.ID.String() == c.Namespace {
+			lines = append(lines, fmt.Sprintf("- namespace %s %s of %s%s",
+				ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
 		}
 	}
 	return lines, nil

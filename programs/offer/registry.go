@@ -94,17 +94,9 @@ func (h *Registry) Overlaps(body []byte) (lines []string, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	parents := map[ledger.OrgID]*ledger.OrgID{}
-	for _, n := range all {
-		parents[n.ID] = n.Parent
-	}
 	for _, w := range wanted {
-		from := map[ledger.OrgID]bool{} // A delegated namespace may overlap its ancestors.
-		for id := w.Parent; id != nil && !from[*id]; id = parents[*id] {
-			from[*id] = true
-		}
 		for _, n := range all {
-			if n.Ended == 0 && !from[n.ID] && n.Type == w.Type && ledger.Overlap(n.Type, w.Value, n.Value) {
+			if n.Ended == 0 && n.Type == w.Type && ledger.Overlap(n.Type, w.Value, n.Value) {
 				lines = append(lines, fmt.Sprintf("! namespace %s %s overlaps %s of %s%s", ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
 			}
 		}

@@ -120,11 +120,7 @@ func describeOperation(o wire.Operation, name nameFunc) string {
 			input.ProfileNames(x.Profiles), input.DescribeQuotas(x.QuotaDay, x.QuotaTotal, x.AllowanceMiB)))
 	case o.Namespace != nil:
 		x := o.Namespace
-		line := fmt.Sprintf("namespace %s %s of organisation %s, control: %s", x.Type, cli.Printable(x.Value), name(x.Owner), offer.DescribeControl(x.Evidence))
-		if x.Delegable {
-			line += "; its owner may delegate parts of it"
-		}
-		return line
+		return fmt.Sprintf("namespace %s %s of organisation %s, control: %s", x.Type, cli.Printable(x.Value), name(x.Owner), offer.DescribeControl(x.Evidence))
 	case o.Deployment != nil:
 		return describeDeployment(o.Deployment)
 	case o.Rule != nil:
