@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,9 +78,15 @@ func (r *rig) deliver(w *Webhook, after time.Duration, want int) {
 	}
 }
 
-func TestWebhook(t *testing.T) { testWebhook(t, filepath.Join(t.TempDir(), "service.db")) }
+func TestWebhook(t *testing.T) {
+	t.Parallel()
+	testWebhook(t, storetest.SQLiteFile(t))
+}
 
-func TestWebhookOnPostgreSQL(t *testing.T) { testWebhook(t, storetest.Postgres(t)) }
+func TestWebhookOnPostgreSQL(t *testing.T) {
+	t.Parallel()
+	testWebhook(t, storetest.Postgres(t))
+}
 
 func testWebhook(t *testing.T, database string) {
 	db := testkit.Must(servicedb.Open(t.Context(), database))
@@ -174,6 +179,7 @@ func (r *rig) testLimit(t *testing.T) {
 }
 
 func TestURLsNeedTLS(t *testing.T) {
+	t.Parallel()
 	c := &Client{calls: prometheus.NewCounterVec(prometheus.CounterOpts{}, []string{"callout", "result"})}
 	for url, valid := range map[string]bool{"https://sms.example/x": true, "http://127.0.0.1:1": true, "http://sms.example": false, "sms": false} {
 		if _, err := c.SIM(url); (err == nil) != valid {

@@ -76,6 +76,7 @@ func (w *world) check(what string, by *Issuer, credentials []*sdJWT, want reason
 }
 
 func TestBatchIsUnlinkable(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, storetest.SQLite(t), 0)
 	batch, other := w.issue(w.one, w.alice, 20), w.issue(w.one, w.bob, 1)[0]
 	seen := map[string]bool{}
@@ -106,6 +107,7 @@ func TestBatchIsUnlinkable(t *testing.T) {
 }
 
 func TestRevocation(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { testRevocation(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
@@ -141,6 +143,7 @@ func testRevocation(t *testing.T, db *sql.DB) {
 }
 
 func TestRestoreEndsAllCredentials(t *testing.T) {
+	t.Parallel()
 	db := storetest.SQLite(t)
 	w, ctx := newWorld(t, db, 0), t.Context()
 	restore := func() {

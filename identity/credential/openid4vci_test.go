@@ -81,6 +81,7 @@ func (w *world) answers(what string, answer object, wantError any) {
 }
 
 func TestWallets(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { testWallets(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
@@ -140,6 +141,7 @@ func testWallets(t *testing.T, db *sql.DB) {
 }
 
 func TestProofs(t *testing.T) {
+	t.Parallel()
 	w, key := newWorld(t, storetest.SQLite(t), 0), newKey()
 	old := w.post("/wallet/nonce", "", "")["c_nonce"]
 	w.ahead = 2 * offerLifetime
@@ -178,6 +180,7 @@ func FuzzCredentialRequest(f *testing.F) {
 // TestKeyRotation issues a credential every few days. Its key must have been on the ledger for days before, and must stay
 // there and in the issuer's metadata until the credential expires.
 func TestKeyRotation(t *testing.T) {
+	t.Parallel()
 	for validity, maxKeys := range map[int]int{7: 2, 366: 15} {
 		w, ctx := newWorld(t, storetest.SQLite(t), 1024), t.Context()
 		w.one.cfg.ValidityDays = validity

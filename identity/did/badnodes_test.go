@@ -14,6 +14,7 @@ import (
 )
 
 func TestClientSkipsBadNodes(t *testing.T) {
+	t.Parallel()
 	net := devnettest.Start(t, 1)
 	net.Publish(t, "ACME-000001")
 	net.Publish(t, "ACME-000002")

@@ -17,6 +17,7 @@ import (
 )
 
 func TestServices(t *testing.T) {
+	t.Parallel()
 	net := devnettest.Start(t, 1)
 	c := did.Client{Nodes: net.Nodes, Trust: net.Client.Trust(), Now: time.Now}
 	const one, two = "did:quorate:quorate.example:org:op-one", "did:quorate:quorate.example:org:op-two"

@@ -159,6 +159,7 @@ func (w *world) expectFailure(what string, code reason.Code, queries ...Query) {
 }
 
 func TestService(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]func(*world){"warnings": testWarnings, "quota": testQuota} {
 		t.Run(name+" in SQLite", func(t *testing.T) { test(newWorld(t, storetest.SQLite(t))) })
 	}
@@ -209,6 +210,7 @@ func testWarnings(w *world) {
 }
 
 func TestWarningsNameWhoHoldsTheNumber(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t, storetest.SQLite(t)), t.Context()
 	const rivals = "+8613800000001" // in the range of op-one
 	w.enrol(rivals, map[string]any{"name": "Mallory", "id_number": "1"})
@@ -263,6 +265,7 @@ func testQuota(w *world) {
 }
 
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t, storetest.SQLite(t)), t.Context()
 	var blocks []Block
 	for i := range pageSize + 1 {
@@ -303,6 +306,7 @@ func TestRotation(t *testing.T) {
 }
 
 func TestOversizedList(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "480000000")
 	}))
@@ -315,6 +319,7 @@ func TestOversizedList(t *testing.T) {
 }
 
 func TestOnlyMembersAreAnswered(t *testing.T) {
+	t.Parallel()
 	w, ctx, q := newWorld(t, storetest.SQLite(t)), t.Context(), Query{Phone: alice}
 	record := testkit.Must(w.requester.member("op-two"))
 	impostor := testkit.Must(w.owner.newPeer(record, "op-one", ed25519.NewKeyFromSeed(newSeed())))
@@ -368,6 +373,7 @@ func FuzzTagList(f *testing.F) {
 }
 
 func TestUnusableAnswers(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, storetest.SQLite(t))
 	var rotate func()
 	rotate = func() {

@@ -68,6 +68,7 @@ func (o *operator) keysOfPerson(did string) []person.Key {
 }
 
 func TestPhishedCardCannotRemoveAPasskeyAtOnce(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	o := w.operator("op-one").connect(true)
 	alice := o.enrol(aliceNumber, "Alice")
@@ -118,6 +119,7 @@ func TestPhishedCardCannotRemoveAPasskeyAtOnce(t *testing.T) {
 }
 
 func TestSyncedPasskey(t *testing.T) {
+	t.Parallel()
 	const eligible, backedUp = 0x08, 0x10
 	o := newWorld(t).operator("op-one")
 	a := o.endorsedPasskey(o.enrol(aliceNumber, "Alice"))
@@ -132,6 +134,7 @@ func TestSyncedPasskey(t *testing.T) {
 }
 
 func TestLostPhone(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	o := w.operator("op-one").complete()
 	alice, shop := o.enrol(aliceNumber, "Alice"), o.register(Registration{})
@@ -159,6 +162,7 @@ func TestLostPhone(t *testing.T) {
 }
 
 func TestWeakerKeyCannotLockTheOwnerOut(t *testing.T) {
+	t.Parallel()
 	o := newWorld(t).operator("op-one").connect(true)
 	alice := o.enrol(aliceNumber, "Alice")
 	own := o.endorsedPasskey(alice)
@@ -177,6 +181,7 @@ func TestWeakerKeyCannotLockTheOwnerOut(t *testing.T) {
 }
 
 func TestSIMChangeEndsTheOldCard(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	o := w.operator("op-one").connect(true)
 	alice, bob := o.enrol(aliceNumber, "Alice"), o.enrol(bobNumber, "Bob")
@@ -214,6 +219,7 @@ func confirmMove(t *testing.T, link *PasskeyLink, old, next *authenticator) *tab
 }
 
 func TestPortingWithAPasskey(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	w.skip(time.Until(ledgerTime))
 	one, two := w.operator("op-one"), w.operator("op-two")

@@ -36,6 +36,7 @@ func (v visitor) rotate(tokens object) object {
 }
 
 func TestNativeRedirects(t *testing.T) {
+	t.Parallel()
 	if !redirectsTo(apps.Native, []string{"http://127.0.0.1/"}, "http://127.0.0.1:8000") {
 		t.Error("an empty path differs from /")
 	}
@@ -65,6 +66,7 @@ func TestNativeRedirects(t *testing.T) {
 }
 
 func TestPublicClient(t *testing.T) {
+	t.Parallel()
 	o, alice, _ := setup(t)
 	v := o.public(t, alice, apps.Browser, "https://shop.example/cb")
 	v.fails("invalid_request", reason.BadOAuthRequest)
@@ -102,6 +104,7 @@ func TestPublicClient(t *testing.T) {
 }
 
 func TestCORS(t *testing.T) {
+	t.Parallel()
 	o := newWorld(t).operator("op-one")
 	for path, open := range map[string]bool{discoveryPath: true, "/jwks": true, tokenPath: true, userinfoPath: true, "/revoke": true,
 		authorizePath: false, accountPath: false, logoutPath: false, introspectionPath: false} {
@@ -118,6 +121,7 @@ func TestCORS(t *testing.T) {
 }
 
 func TestIntrospection(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	v, web := visitor{shop, newTab(), t, alice, aliceNumber, ""}, o.public(t, alice, apps.Browser, "https://shop.example/cb")
 	sibling, bank := o.register(Registration{}), o.register(Registration{RedirectURIs: []string{"https://bank.example/cb"}})
@@ -138,6 +142,7 @@ func TestIntrospection(t *testing.T) {
 }
 
 func TestAudience(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	check := func(tokens object, want string) {
@@ -158,6 +163,7 @@ func TestAudience(t *testing.T) {
 }
 
 func TestScopesOfStockClients(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	const asked = "openid profile phone email groups"
@@ -174,6 +180,7 @@ func TestScopesOfStockClients(t *testing.T) {
 }
 
 func TestBadAuthorizationRequests(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	foreign := o.register(Registration{}).signIn(alice, aliceNumber, "openid")
@@ -189,6 +196,7 @@ func TestBadAuthorizationRequests(t *testing.T) {
 }
 
 func TestResponseModes(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	v.open(v.address("response_mode", "form_post", "prompt", "none", "state", `"><b>`)).

@@ -33,6 +33,7 @@ func describes(t *testing.T, response object, kind string, code reason.Code) {
 }
 
 func TestSIMCallout(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s := o.connect(false)
 	asked := make(chan *callout.SignRequest, 1)
@@ -61,6 +62,7 @@ func TestSIMCallout(t *testing.T) {
 }
 
 func TestSIMPlatformMisbehaves(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s, bob := o.connect(false), o.enrol(bobNumber, "Bob")
 	another := testkit.Must(alice.card.Sign(rand.Reader, digest("another request"), crypto.SHA256))
@@ -93,6 +95,7 @@ func TestSIMPlatformMisbehaves(t *testing.T) {
 }
 
 func TestSlowSIMPlatform(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s, release := o.connect(false), make(chan struct{})
 	s.signsWith(alice.card)
@@ -123,6 +126,7 @@ func TestSlowSIMPlatform(t *testing.T) {
 }
 
 func TestOperatorToken(t *testing.T) {
+	t.Parallel()
 	o, alice, bank := setup(t)
 	ask := func(token, scope string, more ...string) object {
 		return bank.post("/bc-authorize", append(more, "login_hint", tokenHint+token, "scope", scope)...)
@@ -183,6 +187,7 @@ func TestOperatorToken(t *testing.T) {
 }
 
 func TestKeyNotices(t *testing.T) {
+	t.Parallel()
 	o, alice, _ := setup(t)
 	s, ctx := o.connect(false), t.Context()
 	add := func() (*person.Person, error) {
@@ -217,6 +222,7 @@ func TestKeyNotices(t *testing.T) {
 }
 
 func TestPhoneAPIMatchesItsDescription(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	api, seen := describedIn(t, "phone/openapi.yaml"), map[string]bool{}
 	spy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -31,6 +31,7 @@ func (a *app) camara(tokens object, path, body string) object {
 func aboutNumber(number string) string { return `{"phoneNumber":"` + number + `"}` }
 
 func TestNumberVerification(t *testing.T) {
+	t.Parallel()
 	one := newWorld(t).operator("op-one")
 	alice, shop := one.enrol(aliceNumber, "Alice"), one.register(Registration{IDTokenAlg: "ES256"})
 	const scope = "openid dpv:FraudPreventionAndDetection number-verification:verify"
@@ -53,6 +54,7 @@ func TestNumberVerification(t *testing.T) {
 }
 
 func TestSIMSwap(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.skip(-100 * time.Hour)
 	one := w.operator("op-one")
@@ -90,6 +92,7 @@ func TestSIMSwap(t *testing.T) {
 }
 
 func TestCAMARAAcrossOperators(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	signIn := func(claims ...string) object {
 		b := shop.atHome(newTab(), "openid number-verification:device-phone-number:read sim-swap").enter(bobNumber, claims...)

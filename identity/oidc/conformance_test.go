@@ -199,6 +199,7 @@ func reusesCode(o *operator, pause time.Duration) func(visitor) {
 }
 
 func TestBasicOPPlan(t *testing.T) {
+	t.Parallel()
 	o, card := newWorld(t).operator("op-one"), newCard()
 	enrolled := testkit.Must(o.cfg.Persons.Enrol(t.Context(), person.Enrolment{Phone: aliceNumber, Possession: testkit.Must(person.ProvePossession(card, aliceNumber)),
 		Claims: map[string]any{"name": "Alice Li", "nickname": "Al", "preferred_username": "alice", "birthdate": "1990-01-02",
@@ -333,6 +334,7 @@ func TestBasicOPPlan(t *testing.T) {
 }
 
 func TestConfigOPPlan(t *testing.T) {
+	t.Parallel()
 	t.Run("oidcc-discovery-endpoint-verification", func(t *testing.T) {
 		o := newWorld(t).operator("op-one")
 		o.cfg.Issuer = "https://login.example" // The plan requires HTTPS. The requests go to the test's listener.

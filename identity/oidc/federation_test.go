@@ -27,6 +27,7 @@ func (a *app) atHome(b *tab, scope string) *tab {
 }
 
 func TestAcrossOperators(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	signIn := func() object {
 		b := shop.atHome(newTab(), "openid profile phone").enter(bobNumber, "name")
@@ -70,6 +71,7 @@ func TestAcrossOperators(t *testing.T) {
 }
 
 func TestSubjectSurvivesRestore(t *testing.T) {
+	t.Parallel()
 	one, _, bob, shop := setupTwo(t)
 	const number = "+8613800000077"
 	alice := one.enrol(number, "Alice")
@@ -90,6 +92,7 @@ func TestSubjectSurvivesRestore(t *testing.T) {
 }
 
 func TestRefusedReferrals(t *testing.T) {
+	t.Parallel()
 	one, two, _, shop := setupTwo(t)
 	three := one.operator("op-three")
 	ref := referral{RequestID: login.NewID(), ClientID: shop.ID, Scopes: []string{"openid"}}
@@ -119,6 +122,7 @@ func TestRefusedReferrals(t *testing.T) {
 }
 
 func TestTickets(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	b := newTab()
 	b.stopAt = "/return?"
@@ -141,6 +145,7 @@ func TestTickets(t *testing.T) {
 }
 
 func TestOnlyTheHomeOperatorSpeaksForAPerson(t *testing.T) {
+	t.Parallel()
 	one, two, _, shop := setupTwo(t)
 	alice := one.enrol(aliceNumber, "Alice")
 	b := newTab().open(shop.authorizeURL("openid"))

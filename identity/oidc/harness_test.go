@@ -17,7 +17,6 @@ import (
 	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,6 +31,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -46,6 +46,13 @@ const (
 	bobNumber   = "+8613900000002"
 	verifier    = "a-code-verifier-of-at-least-forty-three-characters"
 )
+
+// TestMain hides the default transport's CloseIdleConnections. Closing any httptest.Server would call it, and that can
+// break a request of a parallel test.
+func TestMain(m *testing.M) {
+	http.DefaultTransport = struct{ http.RoundTripper }{http.DefaultTransport}
+	m.Run()
+}
 
 func errOf[T any](_ T, err error) error { return err }
 
@@ -101,12 +108,15 @@ type operator struct {
 }
 
 func (w *world) operator(name string) *operator {
-	return w.operatorOn(name, filepath.Join(w.t.TempDir(), "service.db"))
+	return w.operatorOn(name, storetest.SQLiteFile(w.t))
 }
 
 func (w *world) operatorOn(name, database string) *operator {
 	ctx, o := w.t.Context(), &operator{world: w}
 	db, ledger := testkit.Must(servicedb.Open(ctx, database)), w.ledger.Operator(name)
+	if !servicedb.IsPostgres(database) { // No test here cuts the power.
+		testkit.Must(db.ExecContext(ctx, `PRAGMA synchronous = OFF`))
+	}
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { o.current.Load().ServeHTTP(w, r) }))
 	w.t.Cleanup(func() { o.server.Close(); db.Close() })
 	vault := secretstest.Open(w.t, db)

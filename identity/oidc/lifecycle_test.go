@@ -21,6 +21,7 @@ import (
 
 // TestRotationKeepsUsers lets one instance rotate the credentials while another answers the app.
 func TestRotationKeepsUsers(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	o.restart()
 	tokens := shop.signIn(alice, aliceNumber, "openid")
@@ -84,6 +85,7 @@ func TestRotationKeepsUsers(t *testing.T) {
 }
 
 func TestUpdateAndList(t *testing.T) {
+	t.Parallel()
 	o := newWorld(t).operatorOn("op-one", storetest.Postgres(t))
 	ctx, shop := t.Context(), o.register(Registration{})
 	old := shop.authorizeURL("openid")
@@ -108,6 +110,7 @@ func TestUpdateAndList(t *testing.T) {
 }
 
 func TestRemoval(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	ctx, alice := t.Context(), one.enrol(aliceNumber, "Alice")
 	b := shop.atHome(newTab(), "openid profile").enter(bobNumber, "name")
@@ -137,6 +140,7 @@ func TestRemoval(t *testing.T) {
 
 // TestPhoneSignsWhatItShows plays an operator that relabels a request on its way to the phone.
 func TestPhoneSignsWhatItShows(t *testing.T) {
+	t.Parallel()
 	_, alice, bank := setup(t)
 	bank.ask(aliceNumber, "openid")
 	for want, relabel := range map[reason.Code][]func(*phone.Request){
@@ -155,6 +159,7 @@ func TestPhoneSignsWhatItShows(t *testing.T) {
 }
 
 func TestRotationDuringAnOutageSurvivesARestore(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	o := w.operator("op-one")
 	ctx, id := t.Context(), o.register(Registration{}).ID

@@ -25,6 +25,7 @@ func tabAt(n byte) *tab {
 }
 
 func TestOneAddressCannotLockOthersOut(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	o.sessions.perAddress = maxUnapproved + 2
 	flood := func(number string) *tab { return tabAt(2).open(shop.authorizeURL("openid")).enter(number) }
@@ -50,6 +51,7 @@ func TestOneAddressCannotLockOthersOut(t *testing.T) {
 }
 
 func TestStrangersCannotBlockANumber(t *testing.T) {
+	t.Parallel()
 	o, alice, bank := setup(t)
 	rival := o.register(Registration{Name: "Rival"})
 	own := tabAt(3).open(bank.authorizeURL("openid")).enter(aliceNumber)
@@ -86,6 +88,7 @@ func TestStrangersCannotBlockANumber(t *testing.T) {
 }
 
 func TestOnePersonCannotFloodTheTrail(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	o.skip(o.sessions.now().Truncate(pageLifetime).Add(pageLifetime).Sub(o.sessions.now()))
 	newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
@@ -106,6 +109,7 @@ func TestOnePersonCannotFloodTheTrail(t *testing.T) {
 }
 
 func TestAllowance(t *testing.T) {
+	t.Parallel()
 	for perAddress, want := range map[int]int{defaultPerAddress: 800, maxAnonymous: 600} {
 		addresses, total := 0, 0
 		for ; total < maxAnonymous; addresses++ {
@@ -120,6 +124,7 @@ func TestAllowance(t *testing.T) {
 }
 
 func TestLoginInCookie(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	state := strings.Repeat("<", 4096)
 	address := testkit.Must(url.Parse(shop.authorizeURL("openid")))

@@ -37,6 +37,7 @@ func (o *operator) copiesFrom(recipient string, notices ...numbers.Notice) {
 }
 
 func TestHolderAssertsAPortedNumber(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { w := newWorld(t); testNotices(t, w.operator("op-two"), w.operator("op-three")) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testtier.Soak(t)
@@ -84,6 +85,7 @@ func testNotices(t *testing.T, two, three *operator) {
 }
 
 func TestRecipientListsFalseNotices(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	alice := one.enrol(aliceNumber, "Alice")
@@ -117,6 +119,7 @@ func TestRecipientListsFalseNotices(t *testing.T) {
 }
 
 func TestNoticesComeInPages(t *testing.T) {
+	t.Parallel()
 	two, ctx := newWorld(t).operator("op-two"), t.Context()
 	two.report(person.Change{Person: bobNumber, Event: person.Ported, To: "op-one"}) // This is not a number of its subscribers.
 	const all = 1500
@@ -142,6 +145,7 @@ func TestNoticesComeInPages(t *testing.T) {
 
 // A former recipient keeps listing its notice, although the ledger shows that it no longer serves the person.
 func TestFormerRecipientKeepsANotice(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) {
 		w := newWorld(t)
 		testFormerRecipient(t, w.operator("op-one"), w.operator("op-three"))

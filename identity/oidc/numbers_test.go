@@ -57,6 +57,7 @@ func (o *operator) asserts(home, did string, s *numbers.Statement) bool {
 }
 
 func TestOperatorAssertsRivalsNumber(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	thief := two.enrol(aliceNumber, "Alice")
@@ -77,6 +78,7 @@ func TestOperatorAssertsRivalsNumber(t *testing.T) {
 }
 
 func TestStatementsFollowThePerson(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two, three, four := w.operator("op-one"), w.operator("op-two"), w.operator("op-three"), w.operator("op-four")
 	shop, alice := four.register(Registration{}), one.enrol(aliceNumber, "Alice")
@@ -118,6 +120,7 @@ func TestStatementsFollowThePerson(t *testing.T) {
 }
 
 func TestStatementsRenew(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { w := newWorld(t); testRenewal(t, w.operator("op-one"), w.operator("op-two")) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testtier.Soak(t)
@@ -174,6 +177,7 @@ func testRenewal(t *testing.T, one, two *operator) {
 }
 
 func TestClaimsCanBeCorrected(t *testing.T) {
+	t.Parallel()
 	const newNumber = "+8613800000009"
 	one := newWorld(t).operator("op-one")
 	shop, alice := one.register(Registration{}), one.enrol(aliceNumber, "Alise")

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -31,8 +30,9 @@ func setup(t testing.TB) (*operator, *subscriber, *app) {
 
 // TestCodeFlow lets another instance answer each step, so that any state outside the database would be lost.
 func TestCodeFlow(t *testing.T) {
+	t.Parallel()
 	for name, database := range map[string]func(*testing.T) string{
-		"SQLite":     func(t *testing.T) string { return filepath.Join(t.TempDir(), "service.db") },
+		"SQLite":     func(t *testing.T) string { return storetest.SQLiteFile(t) },
 		"PostgreSQL": func(t *testing.T) string { return storetest.Postgres(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -83,6 +83,7 @@ func TestCodeFlow(t *testing.T) {
 }
 
 func TestCIBA(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	started := shop.ask(aliceNumber, "openid phone offline_access")
 	has(t, shop.poll(started), "error", "authorization_pending")
@@ -110,6 +111,7 @@ func TestCIBA(t *testing.T) {
 }
 
 func TestQRCode(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	b := newTab().open(shop.authorizeURL("openid"))
 	link := strings.Replace(b.url, "/login/", phone.ScanPath, 1)
@@ -120,6 +122,7 @@ func TestQRCode(t *testing.T) {
 }
 
 func TestLoginWithoutNewConsentNeedsNoNode(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	shop.signIn(alice, aliceNumber, "openid phone profile", "name")
 	o.ledger.SetDown(true)
@@ -137,6 +140,7 @@ func TestLoginWithoutNewConsentNeedsNoNode(t *testing.T) {
 }
 
 func TestWhatEndsAGrant(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	ctx := t.Context()
 	for _, step := range []struct {
@@ -166,6 +170,7 @@ func TestWhatEndsAGrant(t *testing.T) {
 }
 
 func TestClientAuthentication(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	shop.Secret = "wrong"
 	has(t, shop.ask(aliceNumber, "openid"), "error", "invalid_client")
@@ -183,6 +188,7 @@ func TestClientAuthentication(t *testing.T) {
 }
 
 func TestBadRegistrations(t *testing.T) {
+	t.Parallel()
 	o := newWorld(t).operator("op-one")
 	uris := []string{"https://shop.example/cb"}
 	for _, r := range []Registration{
@@ -213,6 +219,7 @@ func TestBadRegistrations(t *testing.T) {
 }
 
 func TestKeyRotation(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	signer := func() string {
 		tokens := shop.signIn(alice, aliceNumber, "openid")

@@ -53,6 +53,7 @@ func refusedWith(t *testing.T, response object, want reason.Code) {
 }
 
 func TestOnboarding(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	s := o.connect(false)
 	o.imported(bobNumber, oldSIM)
@@ -85,6 +86,7 @@ func TestOnboarding(t *testing.T) {
 }
 
 func TestOnboardingLinkEnds(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	s, did := o.connect(false), o.imported(bobNumber, oldSIM)
 	for _, end := range []func(*tab){
@@ -100,6 +102,7 @@ func TestOnboardingLinkEnds(t *testing.T) {
 }
 
 func TestCoolingOffWaiver(t *testing.T) {
+	t.Parallel()
 	o, _, _ := setup(t)
 	s := o.connect(false)
 	o.imported("+8613800000010", oldSIM)
@@ -120,6 +123,7 @@ func TestCoolingOffWaiver(t *testing.T) {
 }
 
 func TestLinkRequestsAreLimitedAndAlike(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s := o.connect(true)
 	const carolNumber = "+8613800000003"
@@ -149,6 +153,7 @@ func TestLinkRequestsAreLimitedAndAlike(t *testing.T) {
 }
 
 func TestPageOffersOnlyWhatIsSetUp(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	o.connect(true)
 	all := o.cfg.Phones
@@ -180,6 +185,7 @@ func TestPageOffersOnlyWhatIsSetUp(t *testing.T) {
 }
 
 func TestDialling(t *testing.T) {
+	t.Parallel()
 	china, britain, america := Dialling{CountryCode: "86"}, Dialling{CountryCode: "44"}, Dialling{"1", "1"}
 	for _, c := range []struct {
 		Dialling
@@ -217,6 +223,7 @@ func FuzzDialling(f *testing.F) {
 }
 
 func TestPasskeyApprovesCIBA(t *testing.T) {
+	t.Parallel()
 	o, _, bank := setup(t)
 	s := o.connect(false)
 	const carolNumber = "+8613800000003"

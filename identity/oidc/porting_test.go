@@ -41,6 +41,7 @@ func (o *operator) count(table string) string {
 }
 
 func TestPortingKeepsEverySub(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	shops := []*app{one.register(Registration{}), two.register(Registration{}), three.register(Registration{})}
@@ -93,6 +94,7 @@ func TestPortingKeepsEverySub(t *testing.T) {
 }
 
 func TestOldOperatorNoLongerSpeaksForAPerson(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	alice, shop := one.enrol(aliceNumber, "Alice"), three.register(Registration{})
@@ -114,6 +116,7 @@ func TestOldOperatorNoLongerSpeaksForAPerson(t *testing.T) {
 }
 
 func TestPortingWithoutThePerson(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	alice, bob := one.enrol(aliceNumber, "Alice"), one.enrol(bobNumber, "Bob")
@@ -166,6 +169,7 @@ func TestPortingWithoutThePerson(t *testing.T) {
 }
 
 func TestOldOperatorAnnouncesAPorting(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	one, two := w.operator("op-one").connect(true), w.operator("op-two")
 	testkit.Must(two.PortIn(ctx, one.enrol(aliceNumber, "Alice").porting(two, nil)))

@@ -19,6 +19,7 @@ import (
 )
 
 func TestReplayedApproval(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	shop.ask(aliceNumber, "openid")
 	answer := testkit.Must(alice.Sign(alice.request(), phone.Choice{}))
@@ -32,6 +33,7 @@ func TestReplayedApproval(t *testing.T) {
 }
 
 func TestAlteredApproval(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	started := shop.ask(aliceNumber, "openid phone")
 	for name, alter := range map[string]func(*login.Approval){
@@ -61,6 +63,7 @@ func TestAlteredApproval(t *testing.T) {
 }
 
 func TestAnotherPersonsCard(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	bob := o.enrol(bobNumber, "Bob")
 	started := shop.ask(aliceNumber, "openid")
@@ -83,6 +86,7 @@ func TestAnotherPersonsCard(t *testing.T) {
 }
 
 func TestWrongMatchingCode(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	for _, wrong := range []func(string) string{
 		func(string) string { return "" },
@@ -99,6 +103,7 @@ func TestWrongMatchingCode(t *testing.T) {
 }
 
 func TestExpiredRequest(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	approved := newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
 	alice.approve()
@@ -119,6 +124,7 @@ func TestExpiredRequest(t *testing.T) {
 }
 
 func TestReusedCode(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	issue := func() string {
 		b := newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
@@ -156,6 +162,7 @@ func TestReusedCode(t *testing.T) {
 }
 
 func TestUnregisteredRedirect(t *testing.T) {
+	t.Parallel()
 	_, _, shop := setup(t)
 	for _, uri := range []string{"https://shop.example/cb/other", "https://shop.example/cb?x=1", "https://evil.shop.example/cb", ""} {
 		shop.RedirectURIs = []string{uri}
@@ -166,6 +173,7 @@ func TestUnregisteredRedirect(t *testing.T) {
 }
 
 func TestSuspendedPerson(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	tokens := shop.signIn(alice, aliceNumber, "openid")
 	approved := shop.ask(aliceNumber, "openid")
@@ -182,6 +190,7 @@ func TestSuspendedPerson(t *testing.T) {
 }
 
 func TestKeySwappedInTheDatabase(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	b := newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
 	r := alice.request()
@@ -199,6 +208,7 @@ func TestKeySwappedInTheDatabase(t *testing.T) {
 }
 
 func TestFloodOfRequests(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	for range 2 * maxUnapproved { // Approved requests do not count.
 		shop.claims(shop.signIn(alice, aliceNumber, "openid"))
@@ -224,6 +234,7 @@ func TestFloodOfRequests(t *testing.T) {
 }
 
 func TestBrowserDoesNotLearnWhoSubscribes(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	const suspended, stranger = "+8613800000003", "+8613800000004"
 	expect(t, o.cfg.Persons.Suspend(t.Context(), o.enrol(suspended, "Sam").did), reason.Accepted)
@@ -245,6 +256,7 @@ func TestBrowserDoesNotLearnWhoSubscribes(t *testing.T) {
 }
 
 func TestAnotherBrowser(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	b := newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
 	other := newTab().open(shop.authorizeURL("openid"))
@@ -280,6 +292,7 @@ func FuzzAnswer(f *testing.F) {
 }
 
 func TestEndorsementDisguisedAsALogin(t *testing.T) {
+	t.Parallel()
 	one := newWorld(t).operator("op-one")
 	alice := one.enrol(aliceNumber, "Alice")
 	one.register(Registration{}).ask(aliceNumber, "openid")

@@ -80,6 +80,7 @@ func samplePages() map[string]pages.Page {
 }
 
 func TestEveryPageHasASample(t *testing.T) {
+	t.Parallel()
 	sampled := map[string]bool{}
 	for _, page := range samplePages() {
 		sampled[reflect.TypeOf(page).Name()] = true

@@ -25,6 +25,7 @@ func (o *operator) flood(method, number string) {
 }
 
 func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s, prompts := o.connect(false), make(chan *callout.SignRequest, 100)
 	s.answers(func(w http.ResponseWriter, r *http.Request, body []byte) {
@@ -49,6 +50,7 @@ func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
 }
 
 func TestStrangersLinkLetsTheOwnerOnboard(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	s := o.connect(false)
 	o.imported(bobNumber, oldSIM)
@@ -75,6 +77,7 @@ func TestStrangersLinkLetsTheOwnerOnboard(t *testing.T) {
 }
 
 func TestFormerOwnerCannotBlockANumber(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	signIn := func(who *subscriber) *tab {
 		b := tabAt(3).open(shop.authorizeURL("openid")).enter(aliceNumber)
@@ -94,7 +97,7 @@ func TestFormerOwnerCannotBlockANumber(t *testing.T) {
 func TestFullTableAdmitsANewAddress(t *testing.T) {
 	testtier.Soak(t)
 	for name, database := range map[string]func(testing.TB) string{
-		"SQLite": func(t testing.TB) string { return t.TempDir() + "/service.db" }, "PostgreSQL": storetest.Postgres} {
+		"SQLite": storetest.SQLiteFile, "PostgreSQL": storetest.Postgres} {
 		t.Run(name, func(t *testing.T) {
 			o := newWorld(t).operatorOn("op-one", database(t))
 			testkit.Must(o.cfg.DB.ExecContext(t.Context(), `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < $1)
@@ -113,6 +116,7 @@ func TestFullTableAdmitsANewAddress(t *testing.T) {
 }
 
 func TestSIMPromptNeedsTheTypedCode(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	s := o.connect(false)
 	for _, typed := range []string{"", "guess"} {
@@ -133,6 +137,7 @@ func TestSIMPromptNeedsTheTypedCode(t *testing.T) {
 }
 
 func TestAppCannotRepeatPrompts(t *testing.T) {
+	t.Parallel()
 	o, alice, bank := setup(t)
 	s := o.connect(true)
 	useUp := func() {

@@ -50,6 +50,7 @@ func (v visitor) logout(pairs ...string) *tab {
 }
 
 func TestRecentLoginCounts(t *testing.T) {
+	t.Parallel()
 	forBoth(t, func(t *testing.T, o, _ *operator, v visitor) {
 		bank := v.at(o.register(Registration{RedirectURIs: []string{"https://bank.shop.example/cb"}}))
 		v.open(v.address("scope", "openid profile phone"))
@@ -90,6 +91,7 @@ func TestRecentLoginCounts(t *testing.T) {
 }
 
 func TestWhatEndsASession(t *testing.T) {
+	t.Parallel()
 	forBoth(t, func(t *testing.T, o, home *operator, v visitor) {
 		ctx, persons := t.Context(), home.cfg.Persons
 		addKey := func(s *subscriber) {
@@ -130,6 +132,7 @@ func TestWhatEndsASession(t *testing.T) {
 }
 
 func TestLogout(t *testing.T) {
+	t.Parallel()
 	forBoth(t, func(t *testing.T, o, home *operator, v visitor) {
 		old := v.inNewBrowser().login()
 		o.skip(2 * time.Second)
@@ -181,6 +184,7 @@ func TestLogout(t *testing.T) {
 }
 
 func TestOnlyTheAppsOperatorSignsAVisitorOut(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	v := visitor{shop, newTab(), t, bob, bobNumber, "op-two"}
 	s := testkit.Must(one.sessions.named(t.Context(), v.login().text("refresh_token")))
@@ -189,6 +193,7 @@ func TestOnlyTheAppsOperatorSignsAVisitorOut(t *testing.T) {
 }
 
 func TestAccountPageEndsSessions(t *testing.T) {
+	t.Parallel()
 	forBoth(t, func(t *testing.T, _, home *operator, v visitor) {
 		tokens := v.login()
 		openAccount := func(s *subscriber, number string) *tab {
@@ -212,6 +217,7 @@ func TestAccountPageEndsSessions(t *testing.T) {
 const demandPasskey = `{"id_token":{"acr":{"essential":true,"values":["phr"]}}}`
 
 func TestDemands(t *testing.T) {
+	t.Parallel()
 	forBoth(t, func(t *testing.T, o, home *operator, v visitor) {
 		bob := v.inNewBrowser()
 		bob.who, bob.number = home.enrol(bobNumber, "Bob"), bobNumber
@@ -273,6 +279,7 @@ func TestDemands(t *testing.T) {
 }
 
 func TestLoginHint(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	v.login("scope", "openid phone")
@@ -282,6 +289,7 @@ func TestLoginHint(t *testing.T) {
 }
 
 func TestHomeOperatorIgnoresADemand(t *testing.T) {
+	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	v := visitor{shop, newTab(), t, bob, bobNumber, "op-two"}
 	v.login()
@@ -295,6 +303,7 @@ func TestHomeOperatorIgnoresADemand(t *testing.T) {
 }
 
 func TestCIBAIsNotPhishingResistant(t *testing.T) {
+	t.Parallel()
 	_, alice, shop := setup(t)
 	ask := func(pairs ...string) object {
 		return shop.post(cibaPath, append(pairs, "login_hint", "tel:"+aliceNumber, "scope", "openid groups")...)
@@ -345,6 +354,7 @@ func TestOneAppCannotFillTheTable(t *testing.T) {
 
 // TestPlantedLogin plays another host of the issuer's domain, which can set every cookie without the prefix __Host-.
 func TestPlantedLogin(t *testing.T) {
+	t.Parallel()
 	o, _, shop := setup(t)
 	attacker := newTab().open(shop.authorizeURL("openid"))
 	address := testkit.Must(url.Parse(attacker.url))
@@ -360,6 +370,7 @@ func TestPlantedLogin(t *testing.T) {
 }
 
 func TestAnotherAppCannotEndALogin(t *testing.T) {
+	t.Parallel()
 	o, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	tokens, other := v.login(), o.register(Registration{})

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -90,6 +89,7 @@ func (o *operator) referTo(home *operator, clientID string) string {
 }
 
 func TestOperatorCannotPoseAsAnApp(t *testing.T) {
+	t.Parallel()
 	w, web := newStrictWorld(t)
 	ctx, one, two := t.Context(), w.operator("op-one"), w.operator("op-two")
 	bank, quiz := one.proved(web, at("bank.example.com")), two.proved(web, at("quiz.example.com"))
@@ -117,6 +117,7 @@ func TestOperatorCannotPoseAsAnApp(t *testing.T) {
 }
 
 func TestExemptionIsForOwnSubscribers(t *testing.T) {
+	t.Parallel()
 	w, web := newStrictWorld(t)
 	one, two := w.operator("op-one"), w.operator("op-two")
 	alice, r := one.enrol(aliceNumber, "Alice"), at("wiki.example.com")
@@ -144,6 +145,7 @@ func TestExemptionIsForOwnSubscribers(t *testing.T) {
 
 // TestWithdrawnApp begins logins by every method, and then lets the site withdraw the app.
 func TestWithdrawnApp(t *testing.T) {
+	t.Parallel()
 	w, web := newStrictWorld(t)
 	ctx, o := t.Context(), w.operator("op-one")
 	alice, r := o.enrol(aliceNumber, "Alice"), at("shop.example.com")
@@ -178,8 +180,9 @@ func TestWithdrawnApp(t *testing.T) {
 }
 
 func TestProofOverTime(t *testing.T) {
+	t.Parallel()
 	for name, database := range map[string]func(*testing.T) string{
-		"SQLite":     func(t *testing.T) string { return filepath.Join(t.TempDir(), "service.db") },
+		"SQLite":     func(t *testing.T) string { return storetest.SQLiteFile(t) },
 		"PostgreSQL": func(t *testing.T) string { return storetest.Postgres(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -232,6 +235,7 @@ func TestProofOverTime(t *testing.T) {
 }
 
 func TestSectorAndName(t *testing.T) {
+	t.Parallel()
 	w, web := newStrictWorld(t)
 	ctx, o := t.Context(), w.operator("op-one")
 	alice, shop := o.enrol(aliceNumber, "Alice"), o.proved(web, at("shop.example.com"))
@@ -262,6 +266,7 @@ func TestSectorAndName(t *testing.T) {
 }
 
 func TestOperatorCannotCauseUnlimitedRequests(t *testing.T) {
+	t.Parallel()
 	w, web := newStrictWorld(t)
 	one := w.operator("op-one")
 	for i := range 200 {

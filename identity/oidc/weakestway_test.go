@@ -137,6 +137,7 @@ func TestReplacementSIMWaitsBehindAPasskey(t *testing.T) {
 }
 
 func TestPasskeyLabel(t *testing.T) {
+	t.Parallel()
 	both := map[string]any{"email": "bob@bank.example", "name": "Bob"}
 	for want, record := range map[string]person.Record{
 		bobNumber:          {Phone: bobNumber, Claims: both},

@@ -26,6 +26,7 @@ func (w *world) apply(c person.Change, want reason.Code) person.Enrolled {
 func (w *world) daysAgo(n int) time.Time { return w.now.AddDate(0, 0, -n) }
 
 func TestChanges(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]func(*world){"batch": testBatch, "recycling": testRecycling} {
 		t.Run(name, func(t *testing.T) { test(newWorld(t)) })
 		t.Run(name+" in PostgreSQL", func(t *testing.T) {
@@ -115,6 +116,7 @@ func testRecycling(w *world) {
 }
 
 func TestLateEventSparesTheNextOwner(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	const moved = "+8613800000077"
 	expect(t, "enrolling", testkit.Must(w.Enrol(t.Context(), person.Enrolment{Phone: bobPhone, NoCard: true, Date: w.daysAgo(9)}))[0].Err, reason.Accepted)
@@ -126,6 +128,7 @@ func TestLateEventSparesTheNextOwner(t *testing.T) {
 }
 
 func TestPostponedErasureCanBeCancelled(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	expect(t, "erasing", w.ScheduleErasure(ctx, w.alice), reason.Accepted)
 	w.now = w.now.Add(2 * person.ErasureDelay)
@@ -138,6 +141,7 @@ func TestPostponedErasureCanBeCancelled(t *testing.T) {
 }
 
 func TestCancellingKeepsAnEarlierSuspension(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	expect(t, "suspending", w.Suspend(ctx, w.alice), reason.Accepted)
 	expect(t, "erasing", w.ScheduleErasure(ctx, w.alice), reason.Accepted)
@@ -147,6 +151,7 @@ func TestCancellingKeepsAnEarlierSuspension(t *testing.T) {
 }
 
 func TestInterruptedChangeOfNumber(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	move := person.Change{Person: alicePhone, Event: person.Update, Date: w.now, NewPhone: otherPhone}
 	testkit.Must(w.db.Exec(`CREATE TRIGGER crash BEFORE UPDATE OF phone ON persons BEGIN SELECT RAISE(FAIL, 'crash'); END`))

@@ -20,6 +20,7 @@ func (w *world) updateAlice(c person.Change) person.Enrolled {
 }
 
 func TestGroups(t *testing.T) {
+	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { testGroups(t, newWorld(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testtier.Soak(t)
@@ -74,6 +75,7 @@ func testGroups(t *testing.T, w *world) {
 }
 
 func TestGroupsInCSV(t *testing.T) {
+	t.Parallel()
 	reader := testkit.Must(person.NewCSVReader(strings.NewReader(`phone,event,no_card,groups,add_groups,remove_groups
 +8613800000001,,true,staff admins,,
 +8613800000001,update,,,audit,admins
@@ -88,6 +90,7 @@ func TestGroupsInCSV(t *testing.T) {
 }
 
 func TestFlagEndsWithItsValue(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	for _, step := range []struct {
 		claims map[string]any

@@ -11,6 +11,7 @@ import (
 )
 
 func TestLinks(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	row := testkit.Must(testkit.Must(person.NewCSVReader(strings.NewReader("phone,no_card\n" + bobPhone + ",true\n"))).Read())
 	expect(t, "reading", row.Err, ok)

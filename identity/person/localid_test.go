@@ -11,6 +11,7 @@ import (
 )
 
 func TestPersonWithoutANumber(t *testing.T) {
+	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	carol, card := person.Enrolment{ID: "C-1"}, testkit.Must(person.ProvePossession(newCard(), ""))
 	results := testkit.Must(w.Enrol(ctx, carol, person.Enrolment{ID: "C-2"}))
@@ -49,6 +50,7 @@ func TestPersonWithoutANumber(t *testing.T) {
 }
 
 func TestIDsInCSV(t *testing.T) {
+	t.Parallel()
 	reader := testkit.Must(person.NewCSVReader(strings.NewReader("id,event,name\nC-1,,Carol\nC-1,update,Caro\n")))
 	enrol, update := testkit.Must(reader.Read()), testkit.Must(reader.Read())
 	if enrol.Err != nil || enrol.ID != "C-1" || update.Err != nil || update.Change.Person != "id:C-1" {

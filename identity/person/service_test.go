@@ -25,6 +25,7 @@ import (
 var ok = reason.Accepted
 
 func TestEnrol(t *testing.T) {
+	t.Parallel()
 	w, bob := newWorld(t), newCard()
 	stolen := enrolment("+8613800000003", newCard())
 	stolen.Phone = "+8613800000004"
@@ -47,6 +48,7 @@ func TestEnrol(t *testing.T) {
 }
 
 func TestEnrolAgainAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	w, bob := newWorld(t), newCard()
 	w.ledger.SetDown(true)
 	if _, err := w.Enrol(t.Context(), enrolment(bobPhone, bob)); !errors.Is(err, registrytest.ErrDown) {
@@ -60,6 +62,7 @@ func TestEnrolAgainAfterAnOutage(t *testing.T) {
 }
 
 func TestAuthenticate(t *testing.T) {
+	t.Parallel()
 	w, bob := newWorld(t), newCard()
 	w.enrol(bobPhone, bob)
 	before := w.ledger.Requests()
@@ -82,6 +85,7 @@ func TestAuthenticate(t *testing.T) {
 }
 
 func TestChangesToTheDatabaseAlone(t *testing.T) {
+	t.Parallel()
 	w, mallory := newWorld(t), newCard()
 	bob := w.enrol(bobPhone, newCard())
 	testkit.Must(w.db.Exec(`UPDATE persons SET phone = '+8613800000009' WHERE did = $1`, bob))
@@ -99,7 +103,10 @@ func TestChangesToTheDatabaseAlone(t *testing.T) {
 	expect(t, "erasure needs no valid record", w.Erase(t.Context(), w.alice), ok)
 }
 
-func TestKeys(t *testing.T) { testKeys(t, newWorld(t)) }
+func TestKeys(t *testing.T) {
+	t.Parallel()
+	testKeys(t, newWorld(t))
+}
 
 func testKeys(t *testing.T, w *world) {
 	ctx, second, recovered := t.Context(), newCard(), newCard()
@@ -148,7 +155,10 @@ func testKeys(t *testing.T, w *world) {
 	}
 }
 
-func TestConsents(t *testing.T) { testConsents(t, newWorld(t)) }
+func TestConsents(t *testing.T) {
+	t.Parallel()
+	testConsents(t, newWorld(t))
+}
 
 func testConsents(t *testing.T, w *world) {
 	ctx, first, second := t.Context(), w.consent(), w.consent()
@@ -167,7 +177,10 @@ func testConsents(t *testing.T, w *world) {
 	expect(t, "expired", errOf(w.Consent(ctx, w.alice, second.ID)), reason.ConsentNotCurrent)
 }
 
-func TestSuspendAndErase(t *testing.T) { testSuspendAndErase(t, newWorld(t)) }
+func TestSuspendAndErase(t *testing.T) {
+	t.Parallel()
+	testSuspendAndErase(t, newWorld(t))
+}
 
 func testSuspendAndErase(t *testing.T, w *world) {
 	ctx, key, given := t.Context(), newCard(), w.consent()
@@ -208,6 +221,7 @@ func testSuspendAndErase(t *testing.T, w *world) {
 }
 
 func TestWithdrawalsDuringAnOutage(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, key := newWorld(t), newCard()
 		given := w.consent()
@@ -233,6 +247,7 @@ func TestWithdrawalsDuringAnOutage(t *testing.T) {
 }
 
 func TestPostgreSQL(t *testing.T) {
+	t.Parallel()
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()
 	for _, test := range []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase} {
@@ -242,6 +257,7 @@ func TestPostgreSQL(t *testing.T) {
 }
 
 func TestApps(t *testing.T) {
+	t.Parallel()
 	ledger := registrytest.New(t)
 	one, two := ledger.Operator("op-one"), ledger.Operator("op-two")
 	app := apps.App{ID: strings.Repeat("a", 64), Name: strings.Repeat("n", 100), Origin: "https://" + strings.Repeat("o", 192), Operator: "op-one",

@@ -47,11 +47,14 @@ func New(t testing.TB) *Consortium {
 	return c
 }
 
+// sharedRuntime compiles the contracts of all consortia, so that a test binary loads the contract library only once.
+var sharedRuntime = sync.OnceValue(starlark.New)
+
 // Deploy deploys a contract without parameters.
 func (c *Consortium) Deploy(t testing.TB, name, source string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	code, err := starlark.New().Load([]byte(source))
+	code, err := sharedRuntime().Load([]byte(source))
 	if err == nil {
 		err = c.ledger.Deploy(name, code, nil)
 	}
