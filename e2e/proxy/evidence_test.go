@@ -47,7 +47,8 @@ func TestProxyLiesAboutMemberKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Op.Body[len(e.Op.Body)-40] ^= 1 // This byte is in a member's key.
-	w.traffic.withHook(alterByClass(map[string]func(*answer){"entries": func(a *answer) { a.body = e.Op.Encode() }}), func() {
+	substitute := alterByClass(map[string]func(*answer){"entries": func(a *answer) { a.body = e.Op.Encode() }})
+	w.traffic.withHook(substitute, func() {
 		if code, out := w.run(w.proxy, "audit evidence", file); code == cli.ExitYes {
 			t.Errorf("exit %d\n%s", code, out)
 		}

@@ -71,7 +71,8 @@ func certificateName(t *testing.T, cert string) ledger.CertificateName {
 // absence returns the honest node's response for a certificate that is not published.
 func (w *world) absence(cert string) []byte {
 	w.t.Helper()
-	q, err := json.Marshal(wire.Certificates{Certificates: []wire.CertificateName{wire.Name(certificateName(w.t, cert))}})
+	name := wire.Name(certificateName(w.t, cert))
+	q, err := json.Marshal(wire.Certificates{Certificates: []wire.CertificateName{name}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
