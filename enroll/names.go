@@ -75,7 +75,7 @@ func (s *Service) readZones(ctx context.Context, source *client.Client) ([]strin
 	id := ledger.Sum(s.Chain()[0].Raw)
 	i := slices.IndexFunc(authorities, func(a client.Authority) bool { return a.ID == id })
 	if i < 0 {
-		return nil, errors.New("the issuing CA is not registered; run quorate ca register")
+		return nil, errors.New("the issuing CA is not registered; run quorate org ca register")
 	}
 	all, err := source.Namespaces(ctx)
 	if err != nil {

@@ -29,7 +29,7 @@ var (
 		"The call was signed for submission by another organisation.")
 	CallNotAllowed = code(715, "call-not-allowed",
 		"The service key has no right to this contract or command. Its admins can give one with quorate "+
-			"service-key update.")
+			"org key update.")
 	NotAppointable = code(720, "not-appointable",
 		"Only a service key, a device whose status is good or a bare key can have a role.")
 	NotAppointed = code(721, "not-appointed",
@@ -39,7 +39,7 @@ var (
 	AppointmentQuota = code(723, "appointment-quota",
 		"The organisation has too little work left in this UTC day to give a role or a call right.")
 	NotACaller = code(724, "not-a-caller",
-		"The key is not a service key with the right call. See quorate service-key list.")
+		"The key is not a service key with the right call. See quorate org key list.")
 	UnknownSource = code(730, "unknown-source",
 		"A part of the contract's source is not stored on the ledger.")
 	BadContract = code(731, "bad-contract",
@@ -67,11 +67,11 @@ var (
 	BadSealedValue = code(1760, "bad-sealed-value",
 		"The sealed value is malformed, too large or incomplete, or was sealed for another context.")
 	NoEncryptionKey = code(1761, "no-encryption-key",
-		"The organisation has no valid encryption key. It can publish one with `quorate encryption-key rotate`.")
+		"The organisation has no valid encryption key. It can publish one with `quorate contract sealed key rotate`.")
 	NotARecipient = code(1762, "not-a-recipient",
 		"The value is not sealed to any of the given encryption keys.")
 	CommitmentMismatch = code(1763, "commitment-mismatch",
-		"What the sender encrypted does not match its commitment. `quorate sealed-value prove` shows this to "+
+		"What the sender encrypted does not match its commitment. `quorate contract sealed prove` shows this to "+
 			"others.")
 	BadSealedProof = code(1764, "bad-sealed-proof",
 		"The proof shows neither the content of this sealed value nor a mismatch.")

@@ -89,7 +89,7 @@ var (
 	CRLNotReady = code(661, "crl-not-ready",
 		"No CRL exists yet, because the ledger has not been read to its end. Retry later.")
 	IssuerNotReady = code(662, "issuer-not-ready",
-		"The issuing CA cannot become the default yet. Run quorate serve issuer list to see what it lacks.")
+		"The issuing CA cannot become the default yet. Run quorate authority issuer list to see what it lacks.")
 	IssuerInUse = code(663, "issuer-in-use",
 		"The issuing CA is the default, or certificates that it signed are still valid.")
 	ChainInvalid = code(664, "chain-invalid",
@@ -103,7 +103,7 @@ var (
 	UnknownBatch = code(900, "unknown-batch",
 		"No part of this batch has been submitted.")
 	BatchSignerUnknown = code(901, "batch-signer-unknown",
-		"The key that signed the batch is not a registered line key with the right to publish. See quorate line "+
+		"The key that signed the batch is not a registered line key with the right to publish. See quorate org key "+
 			"list.")
 	BatchSignature = code(902, "batch-signature",
 		"The line key's signature does not match the certificates of the batch.")
@@ -174,7 +174,7 @@ var (
 	TemplateInvalid = code(1660, "template-invalid",
 		"The template does not produce a certificate that the CA may sign. Fix the template or the inventory.")
 	TemplateNotFound = code(1661, "template-not-found",
-		"The CA has no template of this name. See quorate serve template list.")
+		"The CA has no template of this name. See quorate authority template list.")
 	TemplateExists = code(1662, "template-exists",
 		"A template of this name exists already. Update it, or choose another name.")
 	TemplateInUse = code(1663, "template-in-use",

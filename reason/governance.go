@@ -98,9 +98,9 @@ var (
 // Admission rules (350-359).
 var (
 	RuleRefused = code(350, "rule-refused",
-		"An admission rule rejected this certificate. Run quorate rule explain for its message.")
+		"An admission rule rejected this certificate. Run quorate gov rule explain for its message.")
 	RuleNotCompiled = code(351, "rule-not-compiled",
-		"The rule does not compile. Run quorate rule check for the position of the error.")
+		"The rule does not compile. Run quorate gov rule check for the position of the error.")
 	RuleWorkLimit = code(352, "rule-work-limit",
 		"The rule exceeded its work limit, which rejects the certificate. Simplify the rule.")
 	RuleSizeLimit = code(353, "rule-size-limit",
@@ -108,7 +108,7 @@ var (
 	RuleResult = code(354, "rule-result",
 		"The rule must return True or a message. Any other result rejects the certificate.")
 	RuleFailed = code(355, "rule-failed",
-		"The rule raised an error, which rejects the certificate. Run quorate rule try to find it.")
+		"The rule raised an error, which rejects the certificate. Run quorate gov rule try to find it.")
 	RuleDiffers = code(356, "rule-differs",
 		"The active rule is not the one that the proposal replaces. Review it and propose again.")
 	RuleScope = code(357, "rule-scope",

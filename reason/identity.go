@@ -153,7 +153,7 @@ var (
 	CredentialRevoked = code(1555, "credential-revoked",
 		"The operator has revoked the credential.")
 	UnknownIssuer = code(1556, "unknown-issuer",
-		"The verifier has no proof of the issuer's key. Run `quorate credential fetch`.")
+		"The verifier has no proof of the issuer's key. Run `quorate app credential fetch`.")
 	BadStatusList = code(1557, "bad-status-list",
 		"The status list is malformed, or is not the one that the ledger names.")
 	ClaimNotShown = code(1558, "claim-not-shown",
@@ -171,7 +171,7 @@ var (
 	BadMatchRequest = code(1580, "bad-match-request",
 		"A number, a blocklist entry or a blinded element is not valid.")
 	NotMatching = code(1581, "not-matching",
-		"Both operators must be active and must have run `quorate match join`.")
+		"Both operators must be active and must have run `quorate person match join`.")
 	MatchQuota = code(1582, "match-quota",
 		"The other operator's daily quota is used up. Retry after 00:00 UTC, or ask it for a higher quota.")
 	MatchKeyRotated = code(1583, "match-key-rotated",
@@ -202,5 +202,5 @@ var (
 	BadOnboardingLink = code(1722, "bad-onboarding-link",
 		"A link gives only a first key, for ten minutes, in one browser.")
 	WebhookQueueFull = code(1723, "webhook-queue-full",
-		"Too many events wait for the operator's webhook. Check it with quorate webhook list.")
+		"Too many events wait for the operator's webhook. Check it with quorate serve webhook list.")
 )

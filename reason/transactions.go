@@ -53,14 +53,14 @@ var (
 	OrganisationState = code(202, "organisation-not-active",
 		"The signer's organisation is not active.")
 	ProfileNotGranted = code(203, "profile-not-granted",
-		"The organisation or its line key may not publish this profile. See quorate line list, or choose another "+
+		"The organisation or its line key may not publish this profile. See quorate org key list, or choose another "+
 			"--profile.")
 	SerialNotOwned = code(204, "serial-not-owned",
-		"The line key's namespaces do not establish ownership of this device serial. See quorate line list.")
+		"The line key's namespaces do not establish ownership of this device serial. See quorate org key list.")
 	SerialOutOfRange = code(205, "serial-out-of-range",
 		"The device serial is outside the ranges granted to this line key.")
 	NameNotOwned = code(206, "name-not-owned",
-		"The line key's namespaces do not cover the DNS names, or more than eight are needed. See quorate line "+
+		"The line key's namespaces do not cover the DNS names, or more than eight are needed. See quorate org key "+
 			"list.")
 	QuotaDay = code(207, "quota-day",
 		"The daily quota has been reached. Retry after 00:00 UTC.")
@@ -187,7 +187,7 @@ var (
 // Service keys and operator certificates (280-299).
 var (
 	RightMissing = code(280, "right-missing",
-		"The service key lacks the right for this operation. See quorate service-key list.")
+		"The service key lacks the right for this operation. See quorate org key list.")
 	ServiceKeyRevoked = code(281, "service-key-revoked",
 		"The service key is revoked. The organisation's admins can register a new one.")
 	ActivationRevoked = code(282, "activation-revoked",

@@ -117,7 +117,7 @@ func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.
 			return nil
 		}
 	}
-	return reason.New(reason.AnchorInvalid, "%q is not a CA of %s; run quorate ca register --namespace plmn:%s",
+	return reason.New(reason.AnchorInvalid, "%q is not a CA of %s; run quorate org ca register --namespace plmn:%s",
 		ca.Subject.CommonName, plmn, plmn.Network().namespace())
 }
 

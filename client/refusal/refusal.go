@@ -139,7 +139,7 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 			return "instance id " + id.String()
 		}
 		if code == reason.DeviceHasAnotherKey && cert.Issued() && x.registration.Identifier.Source == ledger.FromNames {
-			return fmt.Sprintf("device serial %q; if devices share it, see quorate ca register --device-id", cert.DeviceSerial)
+			return fmt.Sprintf("device serial %q; if devices share it, see quorate org ca register --device-id", cert.DeviceSerial)
 		}
 		return fmt.Sprintf("device serial %q", cert.DeviceSerial)
 	case reason.CertIDTaken:

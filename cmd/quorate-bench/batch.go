@@ -22,7 +22,7 @@ import (
 
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/factory"
+	batchcmd "github.com/quorate-pki/quorate/programs/cli/batch"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -240,7 +240,7 @@ func newStep() *cobra.Command {
 			if args[0] == "restart" {
 				members, err = startMembers(cmd.Context(), args[1], "127.0.0.1:0")
 			} else {
-				root := cli.NewRoot(factory.Group())
+				root := cli.Root(cli.Noun("quorate", "", batchcmd.New()))
 				root.SetArgs(args)
 				root.SetOut(cmd.ErrOrStderr())
 				err = root.ExecuteContext(cmd.Context())

@@ -221,7 +221,7 @@ func keyOf(der []byte) ledger.Hash {
 	return ledger.Sum(cert.SPKI)
 }
 
-// transactions returns transactions that publish the certificates, batched as "quorate submit" does.
+// transactions returns transactions that publish the certificates, batched as "quorate cert submit" does.
 func (b *bench) transactions(ders [][]byte) (out [][]byte, err error) {
 	var items []client.Item
 	for _, der := range ders {

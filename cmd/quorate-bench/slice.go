@@ -39,7 +39,7 @@ Finally all links are ended, and the gate must refuse each.`,
 	cmd.count(&b.samples, "samples", 100, 1, 100_000, "further links whose start and end are timed")
 	cmd.count(&b.turns, "turns", 7, 1, 1000, "turns of the rate, of one second for each proxy")
 	child := &cobra.Command{Use: "child", Short: "The processes that the benchmark starts", Hidden: true}
-	child.AddCommand(append(slice.Group().Commands, newBareProxy())...)
+	child.AddCommand(slice.New(), newBareProxy())
 	cmd.AddCommand(child)
 	return cmd.Command
 }

@@ -7,10 +7,10 @@ import (
 	"os"
 
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/gateways"
+	"github.com/quorate-pki/quorate/programs/cli/gateway"
 	"github.com/quorate-pki/quorate/programs/cli/slice"
 )
 
 func main() {
-	os.Exit(cli.Main(cli.NewProgram("quorate-gateway", gateways.New(), slice.GateOnly())))
+	os.Exit(cli.Main(cli.NewProgram("quorate-gateway", gateway.New(), slice.GateOnly())))
 }

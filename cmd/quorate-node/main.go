@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/operate"
+	"github.com/quorate-pki/quorate/programs/cli/node"
 )
 
-func main() { os.Exit(cli.Main(operate.NodeProgram())) }
+func main() { os.Exit(cli.Main(cli.NewProgram("quorate-node", node.New()))) }

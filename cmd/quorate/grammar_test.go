@@ -108,6 +108,9 @@ func commands(cmd *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
+// isNoun reports whether a command only groups others.
+func isNoun(cmd *cobra.Command) bool { return cmd.HasSubCommands() && !cmd.Flags().HasFlags() }
+
 // violations returns the ways in which the commands below root and those of the scenarios break the grammar,
 // and the grammar's unused words.
 func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
@@ -129,8 +132,8 @@ func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
 				fail(cmd, "the help of %s, %q, mentions none of %q", name, f.Usage, rule.words)
 			}
 		})
-		if cmd.HasSubCommands() && !cmd.Flags().HasFlags() {
-			continue // a noun
+		if isNoun(cmd) {
+			continue
 		}
 		if cmd.Flags().Lookup("json") == nil && !withoutJSON.MatchString(cmd.CommandPath()) {
 			fail(cmd, "--json is missing")

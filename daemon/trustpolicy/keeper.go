@@ -303,7 +303,7 @@ func (k *Keeper) checkExpiry(p *tlog.Policy) error {
 		channel = channelOf(installed.policy) // It differs from p's for a further channel.
 	}
 	return reason.New(reason.PolicyExpired, "the trust policy expired on %s and cannot renew itself; ask two members for the "+
-		"fingerprint that quorate member list prints, and run: quorate policy fetch --node %s --channel %s "+
+		"fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s "+
 		"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s", expiryOf(p), node, channel, k.cfg.File)
 }
 

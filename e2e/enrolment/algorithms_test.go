@@ -52,14 +52,14 @@ func TestFleetMigration(t *testing.T) {
 		testkit.Check(t, os.WriteFile(s.path("rule.star"), []byte(strings.Replace(rule, "2051222400000", date, 1)), 0o644))
 	}
 	setRule("4102444800000")
-	s.run(`quorate rule try --last 10 rule.star`)
+	s.run(`quorate gov rule try --last 10 rule.star`)
 	setRule("1000000000000")
 	s.run(algorithmsPrelude + `decide '{"admission-rule": {"file": "rule.star"}}'`)
-	s.fails(`(quorate device new --org acme-cells --serial ACME-2 --out 2 && quorate submit --signer q/orgs/acme-cells/line.key 2/cert.pem)`, `rule-refused`)
+	s.fails(`(quorate device new --org acme-cells --serial ACME-2 --out 2 && quorate cert submit --signer q/orgs/acme-cells/line.key 2/cert.pem)`, `rule-refused`)
 
 	s.run(rekey + enrol)
 	s.run(`statuses new/operator.pem`, good)
-	s.run(`quorate history new/cert.pem`, `(?s)transfer.*rekey`)
+	s.run(`quorate cert history new/cert.pem`, `(?s)transfer.*rekey`)
 	s.run(resolve, `"kty": ?"AKP"`, `"alg": ?"ML-DSA-44"`)
 	s.eventually(`quorate device list --json --algorithm mldsa44`, `(?s)"algorithm": ?"ML-DSA-44".*"algorithms": ?\{\s*"ML-DSA-44": ?1\s*\}`)
 	s.run(list, `Showing 0 of 0`)
@@ -77,8 +77,8 @@ func TestDevicesSign(t *testing.T) {
 		quorate contract new parking.star
 		quorate contract deploy parking.star --signer q/orgs/ca-a/governance.key
 		quorate key new --key-type mldsa65 service
-		quorate service-key register --org op-one --right call $OPERATOR service.key
-		quorate service-key update --call parking $OPERATOR service.pub`)
+		quorate org key register --kind service --org op-one --right call $OPERATOR service.key
+		quorate org key update --call parking $OPERATOR service.pub`)
 	for i, c := range []struct{ name, generate, digest, jwk string }{
 		{"ML-DSA-87", "ML-DSA-87", "", `"alg": ?"ML-DSA-87"`},
 		{"SM2", "SM2", "sm3", `"crv": ?"SM2"`},
@@ -95,13 +95,13 @@ func TestDevicesSign(t *testing.T) {
 				for key in ca key second; do openssl genpkey -algorithm $GENERATE -out $A/$key.pem; done
 				openssl req -x509 -key $A/ca.pem -out $A/root.pem -days 30 -subj "/CN=$A CA" -addext keyUsage=critical,keyCertSign,cRLSign
 				openssl pkey -in $A/ca.pem -aes256 -passout pass:secret -out $A/encrypted.pem
-				QUORATE_KEY_PASSPHRASE=secret quorate ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key $A/encrypted.pem $A/root.pem
-				quorate ca responders --key $A/ca.pem $A/root.pem
+				QUORATE_KEY_PASSPHRASE=secret quorate org ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key $A/encrypted.pem $A/root.pem
+				quorate org ca responders --key $A/ca.pem $A/root.pem
 
 				# OpenSSL issues one certificate, and Quorate another from OpenSSL's request.
 				openssl req -new -key $A/key.pem -subj /serialNumber=ACME-$A |
 					openssl x509 -req -CA $A/root.pem -CAkey $A/ca.pem -days 20 -out $A/cert.pem
-				quorate submit --ca $A/root.pem --profile iot $LINE --signer $A/key.pem $A/cert.pem
+				quorate cert submit --ca $A/root.pem --profile iot $LINE --signer $A/key.pem $A/cert.pem
 				openssl req -new -key $A/second.pem -subj /serialNumber=ACME-$A-2 -out $A/second.csr
 				quorate batch import --org acme-cells $LINE --profile iot --ca $A/root.pem --ca-key $A/ca.pem --out $A/lot.batch $A/second.csr
 				quorate batch submit $LINE $A/lot.batch
@@ -122,11 +122,11 @@ func TestDevicesSign(t *testing.T) {
 				quorate sign --yes --contract parking $A/call --signer $A/key.pem
 				quorate contract call --signer service.key --signed $A/call
 				quorate did resolve did:quorate:quorate.example:device:acme-cells:ACME-$A`, c.jwk)
-			s.run(`quorate revoke --reason keyCompromise --signer $A/key.pem $A/cert.pem
+			s.run(`quorate cert revoke --reason keyCompromise --signer $A/key.pem $A/cert.pem
 				openssl ocsp -issuer $A/root.pem -cert $A/cert.pem -CAfile $A/root.pem -url $QUORATE_NODE/ocsp
-				quorate crl --key $A/ca.pem --out $A/crl.pem $A/root.pem
+				quorate org ca crl --key $A/ca.pem --out $A/crl.pem $A/root.pem
 				openssl verify -crl_check -CRLfile $A/crl.pem -CAfile $A/root.pem $A/cert.pem || true
-				quorate status $A/cert.pem || true`, revoked)
+				quorate cert status $A/cert.pem || true`, revoked)
 		})
 	}
 }
@@ -136,19 +136,19 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 	t.Parallel()
 	s := newOpenSSL4Shell(t, "--no-services")
 	s.run(algorithmsPrelude+`for name in one two line service next/governance; do quorate key new --key-type mldsa87 $name; done
-		quorate member change --rotate ca-a --keys next --out set
+		quorate gov member change --rotate ca-a --keys next --out set
 		quorate sign --yes --signer next/governance.key --keys q/orgs/ca-a set
 		decide '{"member-set": {"file": "set"}}'
 
 		for name in one two; do quorate org agree --org acme-cells --out $name.admin $name.key; done
 		quorate org update $VENDOR --org acme-cells --needed 2 --of 5 --add one.admin --add two.admin
 		ADMINS="--signer one.key --signer two.key"
-		quorate line register $ADMINS --org acme-cells --namespace serial:ACME- --namespace dns:acme-cells.example line.key
-		quorate service-key register --org acme-cells --right upload $ADMINS service.key
+		quorate org key register $ADMINS --org acme-cells --namespace serial:ACME- --namespace dns:acme-cells.example line.key
+		quorate org key register --kind service --org acme-cells --right upload $ADMINS service.key
 
 		quorate batch new --org acme-cells --key-type mldsa44 --range ACME-001..ACME-130 --signer line.key --out lot.batch --key-archive keys.tar
 		quorate batch submit --signer service.key lot.batch
-		quorate revoke $ADMINS acme-cells/ACME-130
+		quorate cert revoke $ADMINS acme-cells/ACME-130
 
 		for key in mldsa65 mldsa87; do
 			quorate device new --org acme-cells --serial ACME-$key --key-type $key --out $key
@@ -158,16 +158,16 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 		openssl req -x509 -newkey ML-DSA-87 -nodes -keyout big.key -out big.pem -subj /serialNumber=ACME-mldsa87 \
 			-addext basicConstraints=critical,CA:FALSE -addext keyUsage=critical,digitalSignature \
 			-addext subjectAltName=DNS:big.acme-cells.example
-		quorate submit --signer line.key mldsa65/cert.pem mldsa87/cert.pem
+		quorate cert submit --signer line.key mldsa65/cert.pem mldsa87/cert.pem
 		quorate device rekey --new-cert big.pem --new-key big.key --signer mldsa87/key.pem --signer line.key mldsa87/cert.pem
-		quorate status mldsa87/cert.pem || true
-		quorate status big.pem`, `(?s)verdict: revoked.*verdict: good`)
+		quorate cert status mldsa87/cert.pem || true
+		quorate cert status big.pem`, `(?s)verdict: revoked.*verdict: good`)
 	s.eventually(algorithmsPrelude+`GOVERNANCE=next/governance.key decide '{"organisation-change": {"organisation": "acme-cells", "sm2": true}}'`, ``)
 	s.run(`quorate device new --org acme-cells --serial ACME-sm2 --key-type sm2 --out sm2
 		openssl verify -check_ss_sig -CAfile sm2/cert.pem sm2/cert.pem
-		quorate submit --signer line.key sm2/cert.pem
+		quorate cert submit --signer line.key sm2/cert.pem
 		quorate audit follow --dir audit --once`)
-	s.fails(`(quorate key new --key-type mldsa44 bad/tls && quorate member change --rotate ca-a --keys bad --out bad/set)`, `TLS and OCSP clients cannot verify`)
+	s.fails(`(quorate key new --key-type mldsa44 bad/tls && quorate gov member change --rotate ca-a --keys bad --out bad/set)`, `TLS and OCSP clients cannot verify`)
 }
 
 func TestServiceWithMLDSAKey(t *testing.T) {

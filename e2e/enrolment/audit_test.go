@@ -23,7 +23,7 @@ func (s *shell) serveLogged(dir string) *process {
 
 // loseChanges makes the changes that a restore will lose: it removes the admin mallory and revokes the device A.
 func (s *shell) loseChanges() {
-	s.run(`quorate revoke --reason cessationOfOperation $VENDOR A/cert.pem`)
+	s.run(`quorate cert revoke --reason cessationOfOperation $VENDOR A/cert.pem`)
 	s.eventually(`quorate serve audit list --action certificate.revoke`, `certificate:[0-9a-f]+ +ok`)
 	s.run(`quorate serve admin remove mallory`)
 }
@@ -32,14 +32,14 @@ func (s *shell) loseChanges() {
 func (s *shell) acceptRestore() {
 	const missing = `database-restored.*the changes from 20\S+ to 20\S+, and possibly later ones, are missing`
 	s.run(`est_post B; cat B/answer`, `^HTTP/1.1 503`, missing)
-	s.fails(`quorate serve restore accept --service mallory.json`, `admin-token-refused`)
+	s.fails(`quorate serve accept-restore --service mallory.json`, `admin-token-refused`)
 	s.eventually(`curl -sS $HTTP/readyz`, `"ready":false.*`+missing)
 	s.eventually(`statuses A/op.pem`, revoked)
 	s.run(`rm svc/admin.json; quorate serve admin recover alice --config svc/service.json --out svc/admin.json`)
-	s.run(`quorate serve restore accept`, `accepted: the changes from 20\S+ to 20\S+ are lost`)
+	s.run(`quorate serve accept-restore`, `accepted: the changes from 20\S+ to 20\S+ are lost`)
 	s.run(`est_post B`, `^HTTP/1.1 200`)
 	s.fails(`quorate serve admin show --service mallory.json`, `admin-token-refused`)
-	s.fails(`quorate serve restore accept`, `restore-not-pending`)
+	s.fails(`quorate serve accept-restore`, `restore-not-pending`)
 	s.run(`quorate serve audit verify`, `accepted gap: a restore lost [1-9]\d* anchored records`, `verified up to`)
 }
 

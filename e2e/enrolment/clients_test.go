@@ -27,21 +27,21 @@ func TestClients(t *testing.T) {
 	s.eventually(`statuses B/op.pem`, good)
 
 	var credential enroll.Credential
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow www.op-one.example --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)), &credential))
 	s.setenv("CERTBOT", "-n --config-dir cb --work-dir cb --logs-dir cb")
 	// The name needs no challenge, so certbot never opens the port.
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --agree-tos --register-unsafely-without-email \
 		--standalone -d www.op-one.example --eab-kid=` + credential.ID + ` --eab-hmac-key=` + credential.Secret)
 	s.eventually(`statuses cb/live/www.op-one.example/cert.pem`, good)
-	s.fails(`quorate serve credential add --allow www.op-two.example`, `name-not-allowed`)
-	s.run(`quorate acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF \
+	s.fails(`quorate authority credential add --allow www.op-two.example`, `name-not-allowed`)
+	s.run(`quorate authority acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF \
 		--thumbprint NzbLsXh8uDCcd-6MNwXF4W_7noWXFZAfHkxZsRGC9Xs`, `^ey[\w-]+\.[\w-]+\.[\w-]+$`)
 
 	up.stop()
 	s.up()
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot revoke $CERTBOT --cert-name www.op-one.example --no-delete-after-revoke`)
 	s.eventually(`statuses cb/live/www.op-one.example/cert.pem`, revoked)
-	s.run(`quorate serve credential revoke ` + credential.ID)
+	s.run(`quorate authority credential revoke ` + credential.ID)
 	// Only certbot's log has the refusal, because version 2.1 crashes while it reports an ACME error.
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --standalone -d www.op-one.example \
 		--force-renewal || grep acme-account-deactivated cb/letsencrypt.log`, `acme-account-deactivated`)
@@ -55,13 +55,13 @@ func TestStatusFollowsTheDevice(t *testing.T) {
 	s, _ := newShell(t, "--members", "1")
 	s.run(`for d in A B C; do deliver $d; cmp_ir $d; done`)
 
-	s.run(`quorate suspend $VENDOR A/cert.pem`)
+	s.run(`quorate cert suspend $VENDOR A/cert.pem`)
 	s.eventually(`statuses A/op.pem`, suspended)
 	s.fails(`cmp_ir A`, `client-suspended`)
-	s.run(`quorate resume $VENDOR A/cert.pem`)
+	s.run(`quorate cert resume $VENDOR A/cert.pem`)
 	s.eventually(`statuses A/op.pem`, good)
 
-	s.run(`quorate revoke $VENDOR A/cert.pem`)
+	s.run(`quorate cert revoke $VENDOR A/cert.pem`)
 	s.eventually(`statuses A/op.pem`, revoked)
 	s.fails(`cmp_ir A`, `client-revoked`)
 
@@ -70,7 +70,7 @@ func TestStatusFollowsTheDevice(t *testing.T) {
 	s.fails(`cmp_ir B`, `device-not-held`)
 
 	s.run(`statuses C/op.pem`, good)
-	s.run(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate line revoke $VENDOR line.pub`)
+	s.run(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke $VENDOR line.pub`)
 	s.eventually(`statuses C/op.pem`, revoked)
 	s.fails(`cmp_ir C`, `client-revoked`)
 }

@@ -132,7 +132,7 @@ func TestTwoInstances(t *testing.T) {
 	s.start("quorate", "serve", "--config", "svc2/service.json")
 
 	var credential enroll.Credential
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow www.op-one.example --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)), &credential))
 	secret, err := base64.RawURLEncoding.DecodeString(credential.Secret)
 	testkit.Check(t, err)
 	ctx := t.Context()
@@ -152,7 +152,7 @@ func TestTwoInstances(t *testing.T) {
 	s.eventually(`statuses www.pem`, revoked)
 
 	// The rest of the journal also works on PostgreSQL: confirmation, and following a bulk revocation.
-	s.run(`deliver A; cmp_ir A; quorate key public q/orgs/acme-cells/line.key > line.pub; quorate line revoke $VENDOR line.pub`)
+	s.run(`deliver A; cmp_ir A; quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke $VENDOR line.pub`)
 	s.eventually(`statuses A/op.pem`, revoked)
 }
 

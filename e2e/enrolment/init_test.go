@@ -29,7 +29,7 @@ func TestExistingCA(t *testing.T) {
 
 	service := s.serve()
 	s.setenv("CA", "corp.pem")
-	s.run(`deliver A; cmp_ir A; quorate serve credential add --allow www.op-one.example; statuses A/op.pem`, good)
+	s.run(`deliver A; cmp_ir A; quorate authority credential add --allow www.op-one.example; statuses A/op.pem`, good)
 	service.stop()
 }
 

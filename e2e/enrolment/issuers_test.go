@@ -16,10 +16,10 @@ id_of() { openssl x509 -in $1 -outform DER | sha256sum | cut -c1-16; }
 
 # prepare N ROOT writes the key svc/ca-N.key and the chain ca-N.pem, under the root ROOT.pem.
 prepare() {
-	quorate serve issuer request --config svc/service.json --key svc/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr
-	quorate serve root sign --root $2.pem --root-key $2.key --http-url $HTTP --out ca-$1.pem ca-$1.csr
+	quorate authority issuer request --config svc/service.json --key svc/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr
+	quorate authority root sign --root $2.pem --root-key $2.key --http-url $HTTP --out ca-$1.pem ca-$1.csr
 }
-add() { n=$1; shift; quorate serve issuer add --config svc/service.json --key svc/ca-$n.key --chain ca-$n.pem "$@"; }
+add() { n=$1; shift; quorate authority issuer add --config svc/service.json --key svc/ca-$n.key --chain ca-$n.pem "$@"; }
 
 # kur NAME OLD NEW renews NAME/OLD.pem as NAME/NEW.pem.
 kur() {
@@ -45,42 +45,42 @@ func TestIssuerRotation(t *testing.T) {
 
 	// The admins sign the registration separately, and the issuer cannot become the default before that.
 	s.run(rotation + `prepare 2 svc/root; add 2 --offer offer --signer q/orgs/op-one/admin-1.key`)
-	s.fails(`(`+rotation+`quorate serve issuer default $(id_of ca-2.pem))`, `issuer-not-ready.*not registered`)
+	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-2.pem))`, `issuer-not-ready.*not registered`)
 	s.run(rotation+`quorate sign --signer q/orgs/op-one/admin-2.key --submit --yes offer
-		quorate serve issuer default $(id_of ca-2.pem); statuses A/op.pem`, good)
+		quorate authority issuer default $(id_of ca-2.pem); statuses A/op.pem`, good)
 	s.run(rotation+`kur A op second; verify_all A/second.pem; verify_all A/op.pem; statuses A/second.pem`, `issuer=.*Issuing CA 2`, good)
 	s.run(`openssl req -new -key A/new.key -subj /CN=x -outform DER | openssl base64 | curl -fsS --cacert $CA --cert A/op.pem --key A/new.key \
 		-H 'Content-Type: application/pkcs10' --data-binary @- $URL/.well-known/est/simplereenroll |
 		openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`, `issuer=.*Issuing CA 2`)
 
 	s.run(rotation+`for filter in "" "--issuer-id $(id_of svc/chain.pem)"; do
-		quorate serve certificate list --device acme-cells/ACME-A $filter | grep -c valid; done | xargs`, `^3 1$`)
-	s.fails(`(`+rotation+`quorate serve issuer retire $(id_of svc/chain.pem))`, `issuer-in-use.*1 of its certificates`)
+		quorate authority certificate list --device acme-cells/ACME-A $filter | grep -c valid; done | xargs`, `^3 1$`)
+	s.fails(`(`+rotation+`quorate authority issuer retire $(id_of svc/chain.pem))`, `issuer-in-use.*1 of its certificates`)
 	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/cert.pem -key A/key.pem -extracerts A/cert.pem \
 		-oldcert A/op.pem -revreason 4`)
-	s.run(rotation+`quorate serve issuer retire $(id_of svc/chain.pem)`, `retired`)
+	s.run(rotation+`quorate authority issuer retire $(id_of svc/chain.pem)`, `retired`)
 	s.eventually(`statuses A/op.pem`, revoked)
 
 	// The root revokes the old issuer. No later CRL may forget that, and none may revoke the default.
 	s.run(`cp svc/root.crl first.crl
-		quorate serve root crl --root svc/root.pem --root-key svc/root.key --revoke-ca svc/chain.pem svc/root.crl
-		quorate serve root install svc/root.crl; cp svc/root.crl wrong.crl
-		quorate serve root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-2.pem wrong.crl`)
-	s.fails(`quorate serve root install first.crl`, `root-crl-invalid`)
-	s.fails(`quorate serve root install wrong.crl`, `issuer-in-use`)
+		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca svc/chain.pem svc/root.crl
+		quorate authority root install svc/root.crl; cp svc/root.crl wrong.crl
+		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-2.pem wrong.crl`)
+	s.fails(`quorate authority root install first.crl`, `root-crl-invalid`)
+	s.fails(`quorate authority root install wrong.crl`, `issuer-in-use`)
 	s.fails(`(fetch svc/chain.pem '\.crl' | openssl crl -inform DER -out served.crl
 		openssl verify -crl_check -CRLfile served.crl -CAfile $CA svc/chain.pem)`, `certificate revoked`)
 
-	s.run(rotation + `quorate serve root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+	s.run(rotation + `quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
 		prepare 3 root-2; add 3 $OPERATOR`)
-	s.fails(`(`+rotation+`quorate serve issuer default $(id_of ca-3.pem))`, `issuer-not-ready.*trust only the root`)
+	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-3.pem))`, `issuer-not-ready.*trust only the root`)
 	cacerts := `curl -fsS --cacert $CA $URL/.well-known/est/cacerts | openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`
 	s.fails(cacerts+` | grep "CA [3]\|Root CA 2"`, `^$`)
-	s.fails(`quorate serve root install root-2.pem root-2.crl`, `chain-invalid`)
-	s.run(`quorate serve root install root-2.pem root-2-cross.pem root-2.crl; `+cacerts, `subject=.*Root CA 2`)
+	s.fails(`quorate authority root install root-2.pem root-2.crl`, `chain-invalid`)
+	s.run(`quorate authority root install root-2.pem root-2-cross.pem root-2.crl; `+cacerts, `subject=.*Root CA 2`)
 
 	// Clients of either root verify the TLS certificate and the CMP responses.
-	s.run(rotation+`quorate serve issuer default $(id_of ca-3.pem); kur A second third; quorate serve issuer list
+	s.run(rotation+`quorate authority issuer default $(id_of ca-3.pem); kur A second third; quorate authority issuer list
 		for CA in svc/root.pem root-2.pem; do `+cacerts+`; kur A third fourth; done
 		verify_all A/third.pem; statuses A/third.pem`, `issuer=.*Issuing CA 3`, `(?s)default.*serving.*retired`, good)
 
@@ -88,10 +88,10 @@ func TestIssuerRotation(t *testing.T) {
 	service.stop()
 	s.run(`rm svc/ca.key`)
 	service = s.serve()
-	s.fails(`(`+rotation+`quorate serve root retire $(id_of svc/root.pem))`, `issuer-in-use`)
-	s.run(rotation + `quorate serve issuer retire --force $(id_of ca-2.pem); quorate serve root retire $(id_of svc/root.pem)`)
+	s.fails(`(`+rotation+`quorate authority root retire $(id_of svc/root.pem))`, `issuer-in-use`)
+	s.run(rotation + `quorate authority issuer retire --force $(id_of ca-2.pem); quorate authority root retire $(id_of svc/root.pem)`)
 	s.fails(`curl -fsS --cacert $CA $URL/healthz`, `certificate problem`)
-	s.run(`curl -fsS --cacert root-2.pem $URL/healthz; quorate serve root list`, `retired`)
+	s.run(`curl -fsS --cacert root-2.pem $URL/healthz; quorate authority root list`, `retired`)
 	service.stop()
 }
 
@@ -102,15 +102,15 @@ func TestCompromisedIssuer(t *testing.T) {
 	s.useOwnService()
 	s.run(`quorate $INIT $OPERATOR`)
 	service := s.serve()
-	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/chain.pem -out ca-1.pem; quorate ca revoke $OPERATOR --from-index 0 ca-1.pem`)
+	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/chain.pem -out ca-1.pem; quorate org ca revoke $OPERATOR --from-index 0 ca-1.pem`)
 	s.eventually(`statuses A/op.pem`, revoked)
 	service.stop()
 	service = s.serve()
-	s.run(rotation + `prepare 2 svc/root; add 2 $OPERATOR; quorate serve issuer default $(id_of ca-2.pem)`)
-	s.fails(`(`+rotation+`quorate serve issuer default $(id_of ca-1.pem))`, `bulk revocation`)
-	s.run(rotation+`quorate serve issuer retire $(id_of ca-1.pem)
-		quorate serve root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-1.pem svc/root.crl
-		quorate serve root install svc/root.crl; statuses A/op.pem`, revoked)
+	s.run(rotation + `prepare 2 svc/root; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
+	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-1.pem))`, `bulk revocation`)
+	s.run(rotation+`quorate authority issuer retire $(id_of ca-1.pem)
+		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-1.pem svc/root.crl
+		quorate authority root install svc/root.crl; statuses A/op.pem`, revoked)
 	s.run(rotation+`cmp_ir A; verify_all A/op.pem; statuses A/op.pem`, good)
 	service.stop()
 }
@@ -129,9 +129,9 @@ func TestNameConstrainedCA(t *testing.T) {
 		openssl req -new $EC -keyout dev.key -subj '/O=Acme Cards/serialNumber=ACME-000001' |
 			openssl x509 -req -CA ca.pem -CAkey ca.key -days 2000 -extfile dev.ext -out dev.pem
 		cat ca.pem root.pem > cards.pem
-		quorate ca register $VENDOR --namespace ACME- --key ca.key ca.pem
-		quorate submit --ca ca.pem --profile iot --signer q/orgs/acme-cells/line.key dev.pem
-		quorate ca responders --key ca.key ca.pem
+		quorate org ca register $VENDOR --namespace ACME- --key ca.key ca.pem
+		quorate cert submit --ca ca.pem --profile iot --signer q/orgs/acme-cells/line.key dev.pem
+		quorate org ca responders --key ca.key ca.pem
 		openssl ocsp -CAfile cards.pem -issuer ca.pem -cert dev.pem -url "${QUORATE_NODE%%,*}/ocsp"`, `(?s)verify OK.*dev.pem: good`)
 
 	// The service's own certificates fit the constraint. It refuses to publish a device's certificate that does not.
@@ -146,7 +146,7 @@ func TestNameConstrainedCA(t *testing.T) {
 	s.run(`curl -fsS --cacert $CA $URL/ca/root.pem; deliver A
 		openssl ocsp -CAfile chain.pem -issuer chain.pem -serial 1 -url $HTTP/ocsp`, `verify OK`)
 	s.run(`curl -fsS "$HTTP/scep?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -noout`, `O ?= ?Acme Cards, CN ?= ?SCEP RA`)
-	s.fails(`quorate serve template render server --dns www.op-one.example`, `chain-invalid`)
+	s.fails(`quorate authority template render server --dns www.op-one.example`, `chain-invalid`)
 	s.fails(`cmp_ir A`, `chain-invalid`)
 	s.run(`quorate device new --org acme-cells --serial ACME-B --out B`)
 	s.fails(`(cp A/new.key B/; cmp_ir B)`, `client-not-published`) // OpenSSL has verified the delegate's signature.
@@ -162,13 +162,13 @@ func TestACMERenewalUnderNewRoot(t *testing.T) {
 	s.run(`quorate $INIT $OPERATOR`)
 	service := s.serve()
 	var credential struct{ ID, Secret string }
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow segw.op-one.example --template gateway --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example --template gateway --json`)), &credential))
 	lego := `LEGO_CA_CERTIFICATES=$CA lego --server $URL/acme/directory --email ops@op-one.example --accept-tos --eab --kid=` +
 		credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example `
 	s.run(lego + `run`)
-	s.run(rotation + `quorate serve root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
-		quorate serve root install root-2.pem root-2-cross.pem root-2.crl
-		prepare 2 root-2; add 2 $OPERATOR; quorate serve issuer default $(id_of ca-2.pem)`)
+	s.run(rotation + `quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
+		prepare 2 root-2; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
 	s.run(lego+`renew --days 9999 --no-random-sleep; cert=.lego/certificates/segw.op-one.example.crt
 		for root in svc/root.pem root-2.pem; do openssl verify -CAfile $root -untrusted $cert $cert; done
 		openssl x509 -in $cert -noout -issuer`, `issuer=.*Issuing CA 2`)

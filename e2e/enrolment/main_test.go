@@ -35,7 +35,7 @@ OPERATOR="--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key"
 # deliver NAME publishes a small cell in the directory NAME, and transfers it to op-one.
 deliver() {
 	quorate device new --org acme-cells --serial ACME-$1 --out $1
-	quorate submit --signer q/orgs/acme-cells/line.key $1/cert.pem
+	quorate cert submit --signer q/orgs/acme-cells/line.key $1/cert.pem
 	quorate device transfer --to op-one --offer $1/offer $VENDOR $1/cert.pem
 	quorate device accept $OPERATOR $1/offer
 	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1/new.key
@@ -63,7 +63,7 @@ statuses() {
 	fetch $1 '\.crl' | openssl crl -inform DER -out crl.pem
 	openssl ocsp -issuer issuer.pem -cert $1 -CAfile $CA -url "$(openssl x509 -in $1 -noout -ocsp_uri)"
 	openssl verify -crl_check -CRLfile crl.pem -CAfile $CA -untrusted issuer.pem $1 || true
-	quorate status $1 || true
+	quorate cert status $1 || true
 }
 `
 

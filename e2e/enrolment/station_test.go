@@ -28,7 +28,7 @@ import (
 const registerVendorCA = `
 NEW="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 openssl req -x509 $NEW -keyout ca.key -out ca.pem -days 3650 -subj "/O=Acme Cells/CN=Line CA" -addext keyUsage=critical,keyCertSign
-quorate ca register --key ca.key --namespace ACME- --namespace acme-cells.example $VENDOR ca.pem
+quorate org ca register --key ca.key --namespace ACME- --namespace acme-cells.example $VENDOR ca.pem
 `
 
 func freeAddress(t *testing.T) string {
@@ -53,8 +53,8 @@ func TestStationGuide(t *testing.T) {
 		script += block[2]
 	}
 	script += `
-quorate history ACME-000002.pem
-quorate verify --published-only ACME-000002.pem
+quorate cert history ACME-000002.pem
+quorate cert verify --published-only ACME-000002.pem
 openssl verify -CAfile ca.pem ACME-000001.pem
 python3 line.py ACME-000001 chip1.csr | cmp - ACME-000001.pem
 python3 line.py ACME-000003 chip2.csr || quorate batch station client list --config station.json
@@ -83,11 +83,11 @@ rm chip.key`)
 	s.run(add+"--ca ca.pem --ca-key ca.key requests", "skipped 3 certificates that the batch already had")
 	s.run(`quorate batch check lot.batch
 quorate batch submit --signer q/orgs/acme-cells/service.key lot.batch
-quorate status acme-cells/ACME-000002
+quorate cert status acme-cells/ACME-000002
 quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000002
 openssl verify -CAfile ca.pem shipped/*.pem
 openssl x509 -noout -text -in shipped/ACME-000002.pem
-quorate history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example", "key possession: attested")
+quorate cert history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example", "key possession: attested")
 }
 
 // TestStationSurvivesKill kills a station while eight clients send requests and it closes and uploads batches. Every
@@ -164,7 +164,7 @@ END`)
 		s.eventually(fmt.Sprintf(`%s | grep -o '"batched":[0-9]*' | awk -F: '{ print $2, $2 <= %d }'`, status, left), ` 1$`)
 	}
 	s.eventually(status, `"batched":0,"held":0,"queued":0,"refused":0,"revoke":0`)
-	s.run("quorate status acme-cells/ACME-0-0-0 acme-cells/ACME-1-7-0")
+	s.run("quorate cert status acme-cells/ACME-0-0-0 acme-cells/ACME-1-7-0")
 	station.stop()
 }
 

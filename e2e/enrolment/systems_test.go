@@ -12,7 +12,7 @@ import (
 const systems = `
 # credential FLAGS sets ID and SECRET to those of a new credential.
 credential() {
-	quorate serve credential add "$@" --json > credential.json
+	quorate authority credential add "$@" --json > credential.json
 	ID=$(jq -r .id credential.json) SECRET=$(jq -r .secret credential.json)
 }
 newkey() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1; }
@@ -46,8 +46,8 @@ func networkFunctionByCMP(s *shell, instance string) {
 		`urn:uuid:`+instance)
 	s.run(systems+`newkey next.key; own="-trusted root.pem -cert nf.pem -key nf.key"
 		cmp -cmd kur $own -newkey next.key -certout next.pem; names next.pem
-		cmp -cmd rr $own -oldcert nf.pem -revreason 4; quorate status nf.pem || true
-		quorate serve credential revoke $(jq -r .id credential.json)
+		cmp -cmd rr $own -oldcert nf.pem -revreason 4; quorate cert status nf.pem || true
+		quorate authority credential revoke $(jq -r .id credential.json)
 		cmp -cmd kur -trusted root.pem -cert next.pem -key next.key -certout no.pem || true`,
 		`(?s)urn:uuid:`+instance+`.*verdict: revoked.*credential-refused`)
 }
@@ -65,8 +65,8 @@ func deviceByOpenSSL4(s *shell) {
 		`No CRL update available`)
 	s.fails(genm+`genm crlStatusList -crlcert $CA -crlout crl.der`, `request-unsupported`)
 	s.run(genm+`svc=$(dirname $QUORATE_SERVICE)
-		quorate serve root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $HTTP --name "Root 2" root-2
-		quorate serve root install root-2.pem root-2-cross.pem root-2.crl
+		quorate authority root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $HTTP --name "Root 2" root-2
+		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
 		genm rootCaCert -oldwithold $CA -newwithnew new-root.pem -oldwithnew link.pem; diff new-root.pem root-2.pem
 		openssl verify -CAfile new-root.pem link.pem
 		genm rootCaCert -oldwithold root-2.pem -newwithnew newer.pem`, `No root CA certificate update available`)
@@ -102,5 +102,5 @@ func routerBySCEP(s *shell) {
 		scep first; if diff -q first/client.pem old.pem; then exit 1; fi
 		curl -fsS "$HTTP/scep/pkiclient.exe?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -out next-ra.pem
 		if diff -q ra.pem next-ra.pem; then exit 1; fi
-		names first/client.pem; quorate status first/client.pem`, `(?s)failInfo: badRequest.*DNS:router.op-one.example.*verdict: good`)
+		names first/client.pem; quorate cert status first/client.pem`, `(?s)failInfo: badRequest.*DNS:router.op-one.example.*verdict: good`)
 }

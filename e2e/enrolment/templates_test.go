@@ -38,26 +38,26 @@ func TestOwnTemplates(t *testing.T) {
 	testkit.Check(t, os.WriteFile(s.path("ran.tpl"), example(t, "gotemplate"), 0o600))
 	testkit.Check(t, os.WriteFile(s.path("cells.csv"), example(t, "csv"), 0o600))
 	s.run(`sed 's/"serverAuth"/"ocspSigning"/' ran.tpl > bad.tpl; sed 's/10.20.0.2/8.8.8.8/' cells.csv > bad.csv`)
-	s.fails(`quorate serve template add ran bad.tpl --kind small-cell`, `template-invalid.*bad\.tpl:\d+: extKeyUsage`)
-	s.fails(`quorate serve inventory import bad.csv`, `inventory-invalid.*bad\.csv:3: .*8\.8\.8\.8 is not a private address`)
-	s.fails(`sed -i '3s/acme-cells/acme-cels/' bad.csv; quorate serve inventory import bad.csv`, `bad\.csv:3: .*no organisation "acme-cels"`)
-	s.run(`quorate serve inventory list --json`, `^\[\]$`)
-	s.run(`quorate serve template show iot > copy.tpl; quorate serve template add copy copy.tpl --kind iot; quorate serve template remove copy
-		quorate serve template add ran ran.tpl --kind small-cell --valid 720h --key-type p256,rsa3072
-		quorate serve template default small-cell ran
-		quorate serve inventory import cells.csv
-		quorate serve template list; quorate serve inventory list`, `imported 2 rows`, `ran +small-cell +30 days +p256 rsa3072 +small-cell`, `zone=north`)
+	s.fails(`quorate authority template add ran bad.tpl --kind small-cell`, `template-invalid.*bad\.tpl:\d+: extKeyUsage`)
+	s.fails(`quorate authority inventory import bad.csv`, `inventory-invalid.*bad\.csv:3: .*8\.8\.8\.8 is not a private address`)
+	s.fails(`sed -i '3s/acme-cells/acme-cels/' bad.csv; quorate authority inventory import bad.csv`, `bad\.csv:3: .*no organisation "acme-cels"`)
+	s.run(`quorate authority inventory list --json`, `^\[\]$`)
+	s.run(`quorate authority template show iot > copy.tpl; quorate authority template add copy copy.tpl --kind iot; quorate authority template remove copy
+		quorate authority template add ran ran.tpl --kind small-cell --valid 720h --key-type p256,rsa3072
+		quorate authority template default small-cell ran
+		quorate authority inventory import cells.csv
+		quorate authority template list; quorate authority inventory list`, `imported 2 rows`, `ran +small-cell +30 days +p256 rsa3072 +small-cell`, `zone=north`)
 
 	const name = "cell-1.ran.op-one.example"
 	names := []string{`OU ?= ?north`, name, `10\.20\.0\.1\b`, `spiffe://op-one\.example/cells/acme-cells/ACME-000001`, `1\.3\.6\.1\.4\.1\.32473\.1`}
-	s.run(`deliver 000001; mv 000001 A; quorate serve template render --device acme-cells/ACME-000001`, names...)
-	s.run(`quorate serve certificate list --json`, `^\[\]$`)
-	s.fails(`quorate serve template render --device acme-cells/ACME-000002`, `client-not-published`)
-	s.fails(`quorate serve credential add --allow `+name, `device-name-taken`)
+	s.run(`deliver 000001; mv 000001 A; quorate authority template render --device acme-cells/ACME-000001`, names...)
+	s.run(`quorate authority certificate list --json`, `^\[\]$`)
+	s.fails(`quorate authority template render --device acme-cells/ACME-000002`, `client-not-published`)
+	s.fails(`quorate authority credential add --allow `+name, `device-name-taken`)
 
 	s.run(`cmp_ir A; openssl x509 -in A/op.pem -noout -text`, names...)
 	s.eventually(`statuses A/op.pem`, good)
-	s.run(`quorate status --save op.status --save-receipt op.receipt A/op.pem; quorate verify --status-proof op.status --receipt op.receipt A/op.pem`)
+	s.run(`quorate cert status --save op.status --save-receipt op.receipt A/op.pem; quorate cert verify --status-proof op.status --receipt op.receipt A/op.pem`)
 	s.run(`curl -fsSL --data-urlencode q@A/op.pem ${QUORATE_NODE%%,*}/console/main/search`, `(?s)spiffe://.*not endorsed.*10\.20\.0\.1\b`)
 	s.admittedByGateway("A/op.pem", `(?i)200 OK(?s:.*)X-Quorate-Serial: ACME-000001`)
 	s.run(`openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey A/new.key -certout kur.pem
@@ -70,15 +70,15 @@ func TestOwnTemplates(t *testing.T) {
 
 	testkit.Check(t, s.order("A/key.pem", nil, name))
 	s.run(`openssl x509 -in acme.pem -noout -text`, names...)
-	s.run(`quorate serve inventory update acme-cells/ACME-000001 dns=moved.ran.op-one.example`, `zone +north`)
+	s.run(`quorate authority inventory update acme-cells/ACME-000001 dns=moved.ran.op-one.example`, `zone +north`)
 	testkit.Check(t, s.order("A/key.pem", nil, "moved.ran.op-one.example"))
 	s.run(`openssl x509 -in acme.pem -noout -text`, `DNS:moved\.ran`)
-	s.run(`quorate serve inventory remove acme-cells/ACME-000001`)
+	s.run(`quorate authority inventory remove acme-cells/ACME-000001`)
 	s.fails(`cmp_ir A`, `template-invalid.*ran:\d+:.*zone`)
 	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -oldcert A/op.pem`)
 
-	s.run(`quorate serve template show server > web.tpl; quorate serve template add web web.tpl --kind server --valid 48h
-		quorate serve template render web --dns www.op-one.example --ip 10.1.1.1`, `IP addresses +10\.1\.1\.1`)
+	s.run(`quorate authority template show server > web.tpl; quorate authority template add web web.tpl --kind server --valid 48h
+		quorate authority template render web --dns www.op-one.example --ip 10.1.1.1`, `IP addresses +10\.1\.1\.1`)
 	credential := s.addCredential(`--allow www.op-one.example,10.1.1.1,10.20.0.0/16 --template web`)
 	eab := &acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}
 	testkit.Check(t, s.order("A/new.key", eab, "www.op-one.example", "10.1.1.1"))
@@ -86,11 +86,11 @@ func TestOwnTemplates(t *testing.T) {
 	if err := s.order("A/new.key", eab, "www.op-one.example", "10.20.0.2"); err == nil || !strings.Contains(err.Error(), "device-name-taken") {
 		t.Errorf("ordering a device's address: got %v, want device-name-taken", err)
 	}
-	s.fails(`quorate serve template remove web`, `template-in-use.*credential`)
+	s.fails(`quorate authority template remove web`, `template-in-use.*credential`)
 
 	// This import takes several requests.
-	s.run(`(echo vendor,serial,template,dns; seq -f 'acme-cells,S-%g,iot,' 2100) > many.csv; quorate serve inventory import --replace many.csv
-		quorate serve inventory list | grep -c acme-cells`, `imported 2,?100 rows\s+2100$`)
+	s.run(`(echo vendor,serial,template,dns; seq -f 'acme-cells,S-%g,iot,' 2100) > many.csv; quorate authority inventory import --replace many.csv
+		quorate authority inventory list | grep -c acme-cells`, `imported 2,?100 rows\s+2100$`)
 }
 
 // background runs a script until the test ends.
@@ -109,7 +109,7 @@ func (s *shell) admittedByGateway(cert, pattern string) {
 }
 
 func (s *shell) addCredential(flags string) (c enroll.Credential) {
-	testkit.Check(s.t, json.Unmarshal([]byte(s.run(`quorate serve credential add --json `+flags)), &c))
+	testkit.Check(s.t, json.Unmarshal([]byte(s.run(`quorate authority credential add --json `+flags)), &c))
 	return c
 }
 

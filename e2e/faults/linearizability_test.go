@@ -27,7 +27,7 @@ import (
 //
 // Publication and revocation are linearizable, whichever members receive them. An ordinary read goes to one member,
 // which may lag behind the others. It must not lag behind its own earlier responses or acknowledgements, and it must
-// not be ahead of all members. A read of the newest state (quorate status --newest) is linearizable with all writes.
+// not be ahead of all members. A read of the newest state (quorate cert status --newest) is linearizable with all writes.
 type certState int
 
 const (
@@ -293,7 +293,7 @@ func (l *workload) read(h *history, at int, der []byte) {
 	})
 }
 
-// newest reads the certificate's state as "quorate status --newest" does, starting at a random member.
+// newest reads the certificate's state as "quorate cert status --newest" does, starting at a random member.
 func (l *workload) newest(h *history, der []byte) {
 	h.do(request{what: "newest"}, func() (out response, err error) {
 		ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)

@@ -74,7 +74,7 @@ func TestPartitionedCosigning(t *testing.T) {
 	suspended, revoked, published := device("1"), device("2"), device("3")
 	key := func(name string) string { return "--signer=" + filepath.Join(c.dir, "orgs/acme-cells", name+".key") }
 	command := func(verb, cert string, keys ...string) []string {
-		return append(append(append([]string{verb}, to...), keys...), cert)
+		return append(append(append([]string{"cert", verb}, to...), keys...), cert)
 	}
 	c.run("quorate", command("submit", suspended, key("line"))...)
 	c.run("quorate", command("submit", revoked, key("line"))...)

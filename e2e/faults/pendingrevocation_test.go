@@ -27,12 +27,12 @@ func TestPendingRevocationSurvivesKill(t *testing.T) {
 	device := filepath.Join(t.TempDir(), "dev1")
 	cert, policy := filepath.Join(device, "cert.pem"), filepath.Join(c.dir, "policy")
 	c.run("quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", device)
-	c.run("quorate", "submit", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(c.dir, "orgs/acme-cells/line.key"), cert)
+	c.run("quorate", "cert", "submit", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(c.dir, "orgs/acme-cells/line.key"), cert)
 	c.awaitSameHeight()
 	c.kill(2)
 	c.kill(3)
 	revoking, stop := context.WithCancel(ctx)
-	revoke := exec.CommandContext(revoking, "quorate", "revoke", "--reason", "keyCompromise", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(device, "key.pem"), cert)
+	revoke := exec.CommandContext(revoking, "quorate", "cert", "revoke", "--reason", "keyCompromise", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(device, "key.pem"), cert)
 	if err := revoke.Start(); err != nil {
 		t.Fatal(err)
 	}

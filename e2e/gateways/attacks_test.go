@@ -267,7 +267,7 @@ func (a attacker) resumeSessions() {
 		a.await("a session", func() bool { return a.admits(cfg) })
 		a.await("a second connection", func() bool { return a.admits(cfg) })
 	}
-	a.run(`quorate revoke $VENDOR REVOKED/cert.pem`)
+	a.run(`quorate cert revoke $VENDOR REVOKED/cert.pem`)
 	a.await("the refusal of a full handshake", func() bool {
 		return !a.admits(a.as("REVOKED")) && a.admits(a.as("GOOD"))
 	})

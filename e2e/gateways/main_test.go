@@ -47,7 +47,7 @@ manufacture() { quorate device new --org acme-cells --serial ACME-$1 --out $1; }
 deliver() {
 	local certs=
 	for d; do manufacture $d; certs="$certs $d/cert.pem"; done
-	quorate submit --signer q/orgs/acme-cells/line.key $certs
+	quorate cert submit --signer q/orgs/acme-cells/line.key $certs
 	quorate device transfer --to op-one --offer $1/offer $VENDOR $certs
 	quorate device accept $OPERATOR $1/offer
 }

@@ -88,7 +88,7 @@ type oddDevice struct {
 	name       string
 	key        crypto.Signer
 	der        []byte
-	unreadable bool // "quorate submit" asked for --allow-unreadable
+	unreadable bool // "quorate cert submit" asked for --allow-unreadable
 }
 
 // An oddSite runs every program that consumes certificates.
@@ -100,7 +100,7 @@ type oddSite struct {
 }
 
 // TestOddities takes every oddity that the ledger accepts through every consumer. Only Go's TLS may fail, and it must
-// fail for exactly the certificates that "quorate submit" and "quorate batch" hold back.
+// fail for exactly the certificates that "quorate cert submit" and "quorate batch" hold back.
 func TestOddities(t *testing.T) {
 	t.Parallel()
 	s := &oddSite{site: newSite(t, "node", "/usr/bin/python3")}
@@ -137,8 +137,8 @@ func (s *oddSite) issue() {
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -config /dev/null -days 400 \
 			-keyout ca.key -out ca.pem -subj /CN=CA \
 			-addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign
-		quorate ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key ca.key ca.pem
-		quorate ca responders --key ca.key ca.pem
+		quorate org ca register $VENDOR --namespace ACME- --namespace acme-cells.example --key ca.key ca.pem
+		quorate org ca responders --key ca.key ca.pem
 		quorate policy responders --out responders.pem`)
 	pair, err := tls.LoadX509KeyPair(s.path("ca.pem"), s.path("ca.key"))
 	testkit.Check(s.t, err)
@@ -157,7 +157,7 @@ func (s *oddSite) publish() {
 	const line = `LINE="--signer q/orgs/acme-cells/line.key"; ISSUED=$(ls certs/*.pem | grep -v self-); `
 	s.run(line + `quorate batch import --org acme-cells $LINE --ca ca.pem --out lot.batch certs`)
 	refusals := []string{
-		s.run(line + `! quorate submit --dry-run --ca ca.pem $LINE $ISSUED`),
+		s.run(line + `! quorate cert submit --dry-run --ca ca.pem $LINE $ISSUED`),
 		s.run(line + `! quorate batch check lot.batch`),
 		s.run(line + `! quorate batch submit --dry-run $LINE lot.batch`),
 		s.run(line + `! quorate batch submit $LINE lot.batch`),
@@ -170,14 +170,14 @@ func (s *oddSite) publish() {
 			}
 		}
 	}
-	s.expect(`quorate status --json certs/negative-serial.pem`, `unknown-certificate`)
+	s.expect(`quorate cert status --json certs/negative-serial.pem`, `unknown-certificate`)
 	s.run(line + `quorate batch check --allow-unreadable lot.batch
 		quorate batch submit --allow-unreadable $LINE lot.batch
-		quorate submit --allow-unreadable --ca ca.pem $LINE $ISSUED # These two write the receipts.
-		quorate submit $LINE certs/self-*.pem
+		quorate cert submit --allow-unreadable --ca ca.pem $LINE $ISSUED # These two write the receipts.
+		quorate cert submit $LINE certs/self-*.pem
 		quorate device transfer --to op-one --offer offer $VENDOR certs/*.pem
 		quorate device accept $OPERATOR offer
-		quorate snapshot fetch --out status.snapshot`)
+		quorate cert snapshot fetch --out status.snapshot`)
 }
 
 func (s *oddSite) startGateways() {
@@ -258,7 +258,7 @@ for name in sys.argv[1:]:
 			verify(read(name), { policy: read("q/policy"), receipt: read(name + ".tlog-proof"),
 				status: read("status.snapshot") });
 		}`)
-	s.run(`quorate snapshot verify status.snapshot certs/*.pem`)
+	s.run(`quorate cert snapshot verify status.snapshot certs/*.pem`)
 	s.run(`PYTHONPATH=` + sources + `/python /usr/bin/python3 -B all.py certs/*.pem`)
 	s.run(`node all.mjs certs/*.pem`)
 }

@@ -119,11 +119,11 @@ func (s *site) checkDevices(c client) {
 		s.eventually(c.as(device), c.admitted)
 	}
 	s.eventually(c.selfIssued("UNPUBLISHED"), c.unknown)
-	s.run(`quorate suspend $VENDOR SUSPENDED/cert.pem; quorate revoke $VENDOR REVOKED/cert.pem`)
+	s.run(`quorate cert suspend $VENDOR SUSPENDED/cert.pem; quorate cert revoke $VENDOR REVOKED/cert.pem`)
 	s.eventually(c.as("SUSPENDED"), c.refused)
 	s.eventually(c.as("REVOKED"), c.refused)
 	s.eventually(c.as("GOOD"), c.admitted)
-	s.run(`quorate resume $VENDOR SUSPENDED/cert.pem`)
+	s.run(`quorate cert resume $VENDOR SUSPENDED/cert.pem`)
 	s.eventually(c.as("SUSPENDED"), c.admitted)
 	s.eventually(c.as("REVOKED"), c.refused)
 }
@@ -191,7 +191,7 @@ func TestSmallTLSStacks(t *testing.T) {
 	s.up("--members", "1", "--no-services")
 	s.application()
 	s.run(`OP_ONE_HTTP=file://$PWD; mkdir ca; : > ca/chain.pem; install_files
-		manufacture A; quorate submit --signer q/orgs/acme-cells/line.key A/cert.pem`)
+		manufacture A; quorate cert submit --signer q/orgs/acme-cells/line.key A/cert.pem`)
 	s.replacements = append(s.replacements, "ssl_verify_client ",
 		regexp.MustCompile(`ssl_ciphers .*;`).FindString(guide)+" ssl_verify_client ")
 	proxy := s.replacePort("8450")

@@ -36,7 +36,7 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
 	var credential struct{ ID, Secret string }
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate serve credential add --allow segw.op-one.example --template gateway --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example --template gateway --json`)), &credential))
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	s.run(`LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/directory --email ops@op-one.example --accept-tos \
@@ -121,22 +121,22 @@ func TestStrongSwan(t *testing.T) {
 	isCutOff(c.selfIssued("UNPUBLISHED"))
 
 	connects(c.as("REVOKED"))
-	s.run(`quorate revoke $VENDOR REVOKED/cert.pem`)
+	s.run(`quorate cert revoke $VENDOR REVOKED/cert.pem`)
 	isCutOff(c.as("REVOKED"))
 
 	// This cell identifies itself by its DNS name. The others use their subject.
 	byName := `sed -i '/certs = cell.pem/a id = acme-suspended.acme-cells.devices.op-one.example' cell/swanctl.conf; `
 	connects(byName + c.as("SUSPENDED"))
-	s.run(`quorate suspend $VENDOR SUSPENDED/cert.pem`)
+	s.run(`quorate cert suspend $VENDOR SUSPENDED/cert.pem`)
 	isCutOff(c.as("SUSPENDED"))
-	s.run(`quorate resume $VENDOR SUSPENDED/cert.pem`)
+	s.run(`quorate cert resume $VENDOR SUSPENDED/cert.pem`)
 	s.eventually(c.as("SUSPENDED"), c.admitted)
 
 	// A good cell keeps its tunnel when another one is revoked, and beyond the time that an unknown identity is given.
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	connects(c.as("GOOD"))
 	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established ([4-9]|\d\d+)s ago`)
-	s.run(`quorate revoke $VENDOR SUSPENDED/cert.pem`)
+	s.run(`quorate cert revoke $VENDOR SUSPENDED/cert.pem`)
 	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established \d\d+s ago`)
 	s.expect(traffic, `^through the tunnel ok$`)
 }

@@ -90,7 +90,7 @@ func TestMosquitto(t *testing.T) {
 		publishes(name)
 	}
 
-	s.run(`quorate revoke $VENDOR C/cert.pem
+	s.run(`quorate cert revoke $VENDOR C/cert.pem
 		openssl cmp -cmd rr -server $OP_ONE_HTTP/.well-known/cmp -trusted $OP_ONE_CA -cert D/op.pem -key D/op.key -oldcert D/op.pem`)
 	for _, name := range []string{"C", "D"} {
 		receive(t, "the end of the connection of "+name, devices[name].lost)
@@ -118,10 +118,10 @@ func TestNginxStreams(t *testing.T) {
 	s.application()
 	s.write("zones.csv", "vendor,serial,zone\nacme-cells,ACME-GOOD,cn/beijing/haidian\nacme-cells,ACME-NEAR,cn/beijing2\n"+
 		"acme-cells,ACME-MOVED,cn/beijing\nacme-cells,ACME-RETURNED,cn/beijing\nacme-cells,ACME-REVOKED,cn/beijing\n")
-	s.run(`install_files; quorate serve inventory import zones.csv
+	s.run(`install_files; quorate authority inventory import zones.csv
 		deliver GOOD NEAR MOVED RETURNED REVOKED CLAIMS; enrol GOOD NEAR MOVED RETURNED REVOKED`)
-	s.expect(`quorate serve template render --device acme-cells/ACME-GOOD`, `zone +cn/beijing/haidian`)
-	s.expect(`quorate serve inventory update acme-cells/ACME-GOOD zone=/cn`, `the zone "/cn" is not a path.* failed$`)
+	s.expect(`quorate authority template render --device acme-cells/ACME-GOOD`, `zone +cn/beijing/haidian`)
+	s.expect(`quorate authority inventory update acme-cells/ACME-GOOD zone=/cn`, `the zone "/cn" is not a path.* failed$`)
 	// This device asks for the zone in its request.
 	s.run(`openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout CLAIMS/op.key -subj /CN=any -out CLAIMS/csr \
 			-addext 1.3.6.1.4.1.32473.1.2=ASN1:UTF8String:cn/beijing
@@ -146,13 +146,13 @@ func TestNginxStreams(t *testing.T) {
 		s.run(script)
 		s.eventually(`echo */ended`, `^`+ended+` ok$`)
 	}
-	ends(`quorate revoke $VENDOR REVOKED/cert.pem`, `REVOKED/ended`)
+	ends(`quorate cert revoke $VENDOR REVOKED/cert.pem`, `REVOKED/ended`)
 	ends(`quorate device return $OPERATOR RETURNED/cert.pem`, `RETURNED/ended REVOKED/ended`)
 
-	s.run(`quorate serve inventory update acme-cells/ACME-MOVED zone=cn/shanghai; cp -r MOVED OLD; enrol MOVED`)
+	s.run(`quorate authority inventory update acme-cells/ACME-MOVED zone=cn/shanghai; cp -r MOVED OLD; enrol MOVED`)
 	s.eventually(c.as("MOVED"), c.refused)
 	s.expect(c.as("OLD"), `^welcome`)
-	ends(`quorate serve certificate revoke $(openssl x509 -in OLD/op.pem -noout -serial | cut -d= -f2)`, `MOVED/ended RETURNED/ended REVOKED/ended`)
-	ends(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate line revoke --from-index 0 $VENDOR line.pub`,
+	ends(`quorate authority certificate revoke $(openssl x509 -in OLD/op.pem -noout -serial | cut -d= -f2)`, `MOVED/ended RETURNED/ended REVOKED/ended`)
+	ends(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke --from-index 0 $VENDOR line.pub`,
 		`GOOD/ended MOVED/ended RETURNED/ended REVOKED/ended`)
 }

@@ -29,11 +29,11 @@ func TestTwoVendors(t *testing.T) {
 	sensor.run(directories + bolt + `
 		NEW="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -config /dev/null -addext subjectKeyIdentifier=hash"
 		$NEW -keyout ca.key -out ca.pem -subj '/CN=Bolt CA' -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign
-		quorate ca register --key ca.key $BOLT --namespace BOLT- --namespace bolt-sensors.example ca.pem
+		quorate org ca register --key ca.key $BOLT --namespace BOLT- --namespace bolt-sensors.example ca.pem
 		$NEW -CA ca.pem -CAkey ca.key -keyout etc/quorate/tls/own.key -out etc/quorate/tls/own.crt -subj /serialNumber=BOLT-1 \
 			-addext keyUsage=critical,digitalSignature -addext extendedKeyUsage=clientAuth -addext authorityKeyIdentifier=keyid:always \
 			-addext subjectAltName=DNS:bolt-1.bolt-sensors.example
-		quorate submit --profile iot --ca ca.pem --signer etc/quorate/tls/own.key etc/quorate/tls/own.crt`)
+		quorate cert submit --profile iot --ca ca.pem --signer etc/quorate/tls/own.key etc/quorate/tls/own.crt`)
 
 	cell.application()
 	cell.gateway("device-to-device")
@@ -44,7 +44,7 @@ func TestTwoVendors(t *testing.T) {
 	const welcome = `^welcome \[did:quorate:quorate.example:device:bolt-sensors:BOLT-1\] \[bolt-sensors\]`
 	sensor.eventually(connect, welcome)
 
-	sensor.run(bolt + `quorate revoke $BOLT etc/quorate/tls/own.crt`)
+	sensor.run(bolt + `quorate cert revoke $BOLT etc/quorate/tls/own.crt`)
 	sensor.eventually(connect, `error: 403 failed$`)
 	cell.run(`quorate batch revoke $VENDOR lot.batch`)
 	sensor.eventually(connect, `403.*the peer is refused`)

@@ -24,9 +24,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/auditor"
 	"github.com/quorate-pki/quorate/programs/cli/scenario"
-	"github.com/quorate-pki/quorate/programs/cli/slice"
+	"github.com/quorate-pki/quorate/programs/cli/tree"
 )
 
 const (
@@ -36,7 +35,7 @@ const (
 
 // execute runs a command against the world's first node.
 func (w *world) execute(ctx context.Context, args ...string) (code int, output string) {
-	root := cli.NewRoot(auditor.Group(), slice.Group())
+	root := tree.New()
 	if args[0] == "quorate-scenarios" {
 		root, args = scenario.Program(), args[1:]
 	}

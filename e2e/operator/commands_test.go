@@ -27,8 +27,8 @@ func TestCommands(t *testing.T) {
 		if w == nil {
 			return
 		}
-		if out, err := exec.Command(binary, "fsck", "--deep", w.Dir).CombinedOutput(); err != nil {
-			t.Errorf("quorate fsck: %v\n%s", err, out)
+		if out, err := exec.Command(binary, "node", "check", "--deep", w.Dir).CombinedOutput(); err != nil {
+			t.Errorf("quorate node check: %v\n%s", err, out)
 		}
 	})
 	w = start(t, 4)
@@ -53,7 +53,7 @@ func TestCommands(t *testing.T) {
 	}
 
 	run(0, "device new --org acme-cells --serial ACME-1 --out d", "")
-	run(0, "submit --signer q/orgs/acme-cells/line.key d/cert.pem", "")
+	run(0, "cert submit --signer q/orgs/acme-cells/line.key d/cert.pem", "")
 	run(0, "device transfer --to op-one --offer o --to-service-key $V d/cert.pem", "missing  service key of op-one")
 	run(0, "device accept $S o", "held by op-one")
 	run(0, "device activate $S --key d/key.pem d/cert.pem", "activated at log index")
@@ -63,21 +63,21 @@ func TestCommands(t *testing.T) {
 	w.issue(reason.Accepted, a, b)
 	write("a.pem", ca.EncodeCertificate(a.Certificate))
 	write("b.pem", ca.EncodeCertificate(b.Certificate))
-	run(0, "status --save a.status --save-receipt a.receipt a.pem", "status +good")
-	run(0, "verify --receipt a.receipt --status-proof a.status a.pem", "good")
-	run(0, "history a.pem", `(?s)as operator certificate.*service key.*key possession: attested`)
-	run(0, "revoke $O --reason keyCompromise a.pem", "revoked")
-	run(0, "suspend $V d/cert.pem", "suspended")
-	run(1, "status b.pem", "status +suspended")
-	run(1, "history b.pem", `(?s)ACME-1.*operator .*revoked.*operator .*suspended`)
+	run(0, "cert status --save a.status --save-receipt a.receipt a.pem", "status +good")
+	run(0, "cert verify --receipt a.receipt --status-proof a.status a.pem", "good")
+	run(0, "cert history a.pem", `(?s)as operator certificate.*service key.*key possession: attested`)
+	run(0, "cert revoke $O --reason keyCompromise a.pem", "revoked")
+	run(0, "cert suspend $V d/cert.pem", "suspended")
+	run(1, "cert status b.pem", "status +suspended")
+	run(1, "cert history b.pem", `(?s)ACME-1.*operator .*revoked.*operator .*suspended`)
 	run(0, "audit follow --dir copy --once", "")
 
 	run(0, "key new second", "")
-	run(0, "service-key register $O --org op-one --right accept,issue second.key", "registered  service key")
+	run(0, "org key register --kind service $O --org op-one --right accept,issue second.key", "registered  service key")
 	write("service.pub", run(0, "key public q/orgs/op-one/service.key", "PUBLIC KEY"))
-	run(0, "service-key revoke $O service.pub", "")
-	run(0, "service-key list --org op-one", `op-one +revoked +upload,accept,activate,issue,call,appoint .*bulk-revoked`)
-	run(0, "service-key list --org op-one", `op-one +active +accept,issue +0/1000000 +0/100000000 +-\n`)
-	run(1, "status b.pem", "status +revoked")
+	run(0, "org key revoke $O service.pub", "")
+	run(0, "org key list --org op-one", `op-one +revoked +upload,accept,activate,issue,call,appoint .*bulk-revoked`)
+	run(0, "org key list --org op-one", `op-one +active +accept,issue +- +none +0/1000000 +0/100000000 +-\n`)
+	run(1, "cert status b.pem", "status +revoked")
 	run(0, "audit follow --dir copy --once", "")
 }

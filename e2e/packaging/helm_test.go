@@ -24,7 +24,7 @@ func TestHelmCharts(t *testing.T) {
 	harness.Uses(t)
 	c := &charts{cluster: newCluster(t)}
 	run(t, "cp", "-r", "deploy/helm", c.dir)
-	run(t, "quorate", "bootstrap", "--dir", c.path("q"), "--members", "4")
+	run(t, "quorate", "channel", "new", "--dir", c.path("q"), "--members", "4")
 
 	c.installMembers()
 	c.installService()
@@ -202,7 +202,7 @@ config:
 	c.checkService("gateway", "gateway")
 
 	run(t, "quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", c.path("cell"))
-	run(t, "quorate", "submit", "--signer", c.path("q/orgs/acme-cells/line.key"), c.path("cell/cert.pem"))
+	run(t, "quorate", "cert", "submit", "--signer", c.path("q/orgs/acme-cells/line.key"), c.path("cell/cert.pem"))
 	eventually(t, func() error {
 		return succeeds("curl", "-fsS", "--cacert", c.path("tls.crt"), "--cert", c.path("cell/cert.pem"), "--key", c.path("cell/key.pem"),
 			"https://localhost:"+port(addresses[1])+"/readyz")

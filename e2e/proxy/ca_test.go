@@ -64,7 +64,7 @@ func (w *world) registeredCA() (*x509.Certificate, crypto.Signer) {
 		return w.ca, w.caKey
 	}
 	w.ca, w.caKey = newCA(w.t, w.caFile())
-	w.must("ca register", append([]string{"--key", w.caFile() + ".key", "--namespace", "ACME-", "--namespace", "acme-cells.example"}, w.admins(w.caFile())...)...)
+	w.must("org ca register", append([]string{"--key", w.caFile() + ".key", "--namespace", "ACME-", "--namespace", "acme-cells.example"}, w.admins(w.caFile())...)...)
 	return w.ca, w.caKey
 }
 
@@ -99,6 +99,6 @@ func (w *world) submitByCAArgs(cert string) []string {
 func (w *world) publishIssued() string {
 	w.t.Helper()
 	cert := w.newIssuedCert()
-	w.must("submit", w.submitByCAArgs(cert)...)
+	w.must("cert submit", w.submitByCAArgs(cert)...)
 	return cert
 }

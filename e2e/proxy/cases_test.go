@@ -62,10 +62,10 @@ func commandCases() []commandCase {
 	return slices.Concat(publishCases(), relyCases(), followCases(), lifecycleCases(), govCases(), ruleCases(), channelCases(), registryCases(), evidenceCases())
 }
 
-// statusExits returns a check that "quorate status" exits with the given code for the certificate.
+// statusExits returns a check that "quorate cert status" exits with the given code for the certificate.
 func statusExits(want int) func(w *world, cert, out string) bool {
 	return func(w *world, cert, _ string) bool {
-		code, _ := w.run(w.node, "status", cert)
+		code, _ := w.run(w.node, "cert status", cert)
 		return code == want
 	}
 }
@@ -168,13 +168,13 @@ func publishCases() []commandCase {
 	change := []string{"channel", "records", "receipts", "transactions", "many statuses"}
 	line := func(w *world, c string) []string { return w.line(c) }
 	return []commandCase{
-		{"submit", "submit", (*world).device, line, []string{"channel", "transactions", "receipts", "many receipts"}, false, statusExits(cli.ExitYes)},
-		{"submit again", "submit", (*world).published, line, []string{"channel", "transactions", "receipts", "certificates", "many receipts", "many statuses"}, false, statusExits(cli.ExitYes)},
-		{"submit by a CA", "submit", (*world).newIssuedCert, (*world).submitByCAArgs, []string{"channel", "transactions", "receipts", "many receipts"}, true, statusExits(cli.ExitYes)},
-		{"revoke", "revoke", (*world).published, (*world).admins, change, false, statusExits(cli.ExitNo)},
-		{"revoke by the key alone", "revoke", (*world).publishWithKeys, func(_ *world, c string) []string { return []string{"--signer", keyFileOf(c)} },
+		{"cert submit", "cert submit", (*world).device, line, []string{"channel", "transactions", "receipts", "many receipts"}, false, statusExits(cli.ExitYes)},
+		{"submit again", "cert submit", (*world).published, line, []string{"channel", "transactions", "receipts", "certificates", "many receipts", "many statuses"}, false, statusExits(cli.ExitYes)},
+		{"submit by a CA", "cert submit", (*world).newIssuedCert, (*world).submitByCAArgs, []string{"channel", "transactions", "receipts", "many receipts"}, true, statusExits(cli.ExitYes)},
+		{"cert revoke", "cert revoke", (*world).published, (*world).admins, change, false, statusExits(cli.ExitNo)},
+		{"revoke by the key alone", "cert revoke", (*world).publishWithKeys, func(_ *world, c string) []string { return []string{"--signer", keyFileOf(c)} },
 			[]string{"channel", "receipts", "transactions", "records", "history"}, true, statusExits(cli.ExitNo)},
-		{"suspend", "suspend", (*world).published, line, change, true, statusExits(cli.ExitNo)},
-		{"resume", "resume", (*world).suspended, (*world).admins, change, true, statusExits(cli.ExitYes)},
+		{"cert suspend", "cert suspend", (*world).published, line, change, true, statusExits(cli.ExitNo)},
+		{"cert resume", "cert resume", (*world).suspended, (*world).admins, change, true, statusExits(cli.ExitYes)},
 	}
 }

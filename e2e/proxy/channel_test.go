@@ -18,14 +18,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/govern"
+	"github.com/quorate-pki/quorate/programs/cli/channel"
+	"github.com/quorate-pki/quorate/programs/cli/gov"
 )
 
 // channelCases returns the cases for the commands that manage further channels.
 func channelCases() []commandCase {
 	known := []string{"channel", "records", "entries", "epoch"}
 	sign := func(w *world, dir string) []string {
-		return []string{"--signer", w.governance("ca-a"), filepath.Join(dir, govern.ProposalName)}
+		return []string{"--signer", w.governance("ca-a"), filepath.Join(dir, channel.ProposalName)}
 	}
 	main := func(w *world, args ...string) []string {
 		return append([]string{"--main", filepath.Join(w.dir, bootstrap.GenesisName)}, args...)
@@ -113,7 +114,7 @@ func (w *world) runningChannel() string {
 	for _, m := range w.quorum() {
 		w.local("channel", "join", "--dir", w.dir, "--member", m, filepath.Join(w.further, bootstrap.GenesisName))
 	}
-	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, govern.ProposalName)}
+	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, channel.ProposalName)}
 	logIndex := strings.Fields(w.must("channel propose", signed...))[3]
 	for _, m := range w.quorum() {
 		w.must("gov approve", "--signer", w.governance(m), logIndex)
@@ -131,7 +132,7 @@ func (w *world) runningChannel() string {
 // channelFields returns the JSON fields that a log entry must have for the channel in dir.
 func (w *world) channelFields(dir string) []string {
 	w.t.Helper()
-	c, err := govern.ReadChannelOperation(filepath.Join(dir, govern.ProposalName))
+	c, err := gov.ReadChannelOperation(filepath.Join(dir, channel.ProposalName))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -162,7 +163,7 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 			a.body, _ = json.Marshal(result)
 			a.status = 200
 		}
-	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(), govern.ProposalName))
+	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(), channel.ProposalName))
 
 	dir := w.runningChannel()
 	for name, lie := range map[string]func(c *ledger.FurtherChannel){
@@ -198,7 +199,7 @@ func TestProxyHidesChannel(t *testing.T) {
 				}
 			}
 			return body
-		}, []int{code}, "status", "--node", w.node, "--all-channels", cert)
+		}, []int{code}, "cert status", "--node", w.node, "--all-channels", cert)
 	}
 	lies := map[string]func(*wire.Records){
 		"no channel": func(p *wire.Records) { p.Records = []wire.Record{} },
@@ -209,10 +210,10 @@ func TestProxyHidesChannel(t *testing.T) {
 	for name, lie := range lies {
 		ask(cli.ExitYes, "good on the main channel, node reports "+name, lie)
 	}
-	w.must("line register", append([]string{"--channel", channel, "--org", "acme-cells", "--namespace", "serial:ACME-",
+	w.must("org key register", append([]string{"--channel", channel, "--org", "acme-cells", "--namespace", "serial:ACME-",
 		"--namespace", "dns:acme-cells.example"}, w.admins(filepath.Join(w.dir, "orgs/acme-cells/line.key"))...)...)
-	w.must("submit", append([]string{"--channel", channel}, w.line(cert)...)...)
-	w.must("revoke", append([]string{"--channel", channel}, w.admins(cert)...)...)
+	w.must("cert submit", append([]string{"--channel", channel}, w.line(cert)...)...)
+	w.must("cert revoke", append([]string{"--channel", channel}, w.admins(cert)...)...)
 	for name, lie := range lies {
 		ask(cli.ExitNo, "revoked on the further channel, node reports "+name, lie)
 	}

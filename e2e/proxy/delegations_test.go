@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-// TestProxyDropsDelegation checks that "ca responders" detects a node that acknowledges a responder certificate without
+// TestProxyDropsDelegation checks that "org ca responders" detects a node that acknowledges a responder certificate without
 // storing it. It covers a node with no certificate from the CA, and one with an earlier certificate.
 func TestProxyDropsDelegation(t *testing.T) {
 	t.Parallel()
@@ -38,8 +38,8 @@ func TestProxyDropsDelegation(t *testing.T) {
 		a.header.Set("Content-Type", "application/json")
 		return nil
 	}
-	w.expect("node has no certificate", drops, []int{cli.ExitNo}, "ca responders", args...)
-	w.must("ca responders", args...)
-	w.expect("node has an earlier certificate", drops, []int{cli.ExitNo}, "ca responders", args...)
-	w.expect("proxy forwards the certificate", nil, []int{cli.ExitYes}, "ca responders", args...)
+	w.expect("node has no certificate", drops, []int{cli.ExitNo}, "org ca responders", args...)
+	w.must("org ca responders", args...)
+	w.expect("node has an earlier certificate", drops, []int{cli.ExitNo}, "org ca responders", args...)
+	w.expect("proxy forwards the certificate", nil, []int{cli.ExitYes}, "org ca responders", args...)
 }

@@ -13,7 +13,7 @@ import (
 // followCases returns the cases for the commands that follow and audit the log.
 func followCases() []commandCase {
 	return []commandCase{
-		{"follow", "follow", (*world).published, func(*world, string) []string { return []string{"--once", "--from-index", "3"} }, []string{"events", "tiles"}, false, nil},
+		{"follow", "audit log", (*world).published, func(*world, string) []string { return []string{"--once", "--from-index", "3"} }, []string{"events", "tiles"}, false, nil},
 		{"audit follow", "audit follow", (*world).newAuditDir, func(w *world, dir string) []string { return []string{"--once", "--dir", remove(w.t, dir)} },
 			[]string{"checkpoint", "tiles", "ocsp", "status"}, true, (*world).auditMatches},
 	}

@@ -25,7 +25,7 @@ func govCases() []commandCase {
 		{"gov withdraw", "gov withdraw", (*world).newProposal, (*world).voteArgs, []string{"channel", "receipts", "transactions"}, true, proposalShows("withdrawn")},
 		{"gov show", "gov show", (*world).approvedProposal, plain, []string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
 		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true, nil},
-		{"member change", "member change", (*world).newMemberKeys, func(w *world, keys string) []string {
+		{"gov member change", "gov member change", (*world).newMemberKeys, func(w *world, keys string) []string {
 			return []string{"--rotate", "ca-b", "--keys", keys, "--out", keys + ".next"}
 		}, []string{"records", "entries", "epoch"}, true, nil},
 	}
@@ -106,7 +106,7 @@ func (w *world) approvedProposal() string {
 func (w *world) newMemberKeys() string {
 	w.t.Helper()
 	keys := w.newPath()
-	w.local("member", "keys", "--only", "tls,log", keys)
+	w.local("channel", "keys", "--only", "tls,log", keys)
 	return keys
 }
 

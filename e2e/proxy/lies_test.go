@@ -171,32 +171,32 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	other := w.published()
 	foreign := w.deviceOf("OTHER")
 	w.expect("refused, reported as accepted at another certificate's index", alterByClass(map[string]func(*answer){"transactions": accepted(w.logIndex(other))}), refused,
-		"submit", w.line(foreign)...)
+		"cert submit", w.line(foreign)...)
 	if _, err := os.Stat(foreign + ".tlog-proof"); err == nil {
 		t.Error("a receipt was written for a certificate that was refused")
 	}
 	w.expect("accepted, reported as refused", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.Verdicts[0] = wire.Verdict{Code: reason.NameNotOwned}
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 	w.expect("accepted, reported at the next index", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		*r.Verdicts[0].LogIndex++
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 	w.expect("accepted, reported as already published", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.Verdicts[0].Code = reason.AlreadyPublished
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 	w.expect("extra verdict", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.Verdicts = append(r.Verdicts, r.Verdicts[0])
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 	w.expect("transaction at the wrong index", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.LogIndex--
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 	w.expect("index of another transaction", alterByClass(map[string]func(*answer){
 		"transactions": rewriteResult(func(r *wire.Result) { r.LogIndex, *r.Verdicts[0].LogIndex = w.logIndex(other)-1, w.logIndex(other) }),
 		"receipts":     body(w.get("/v1/main/receipts/%d", w.logIndex(other)-1)),
-	}), refused, "submit", w.line(w.device())...)
+	}), refused, "cert submit", w.line(w.device())...)
 	w.expect("result of another transaction", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.ID = strings.Repeat("00", 32)
-	})}), refused, "submit", w.line(w.device())...)
+	})}), refused, "cert submit", w.line(w.device())...)
 
 	w.expect("two receipts swapped", alterByClass(map[string]func(*answer){"many receipts": func(a *answer) {
 		var r wire.Receipts
@@ -204,32 +204,32 @@ func TestProxyLiesToSubmit(t *testing.T) {
 			r.Receipts[0], r.Receipts[1] = r.Receipts[1], r.Receipts[0]
 		}
 		a.body, _ = json.Marshal(r)
-	}}), refused, "submit", w.line(w.device(), w.device())...)
+	}}), refused, "cert submit", w.line(w.device(), w.device())...)
 	w.expect("another certificate's receipt", alterByClass(map[string]func(*answer){"many receipts": func(a *answer) {
 		a.body, _ = json.Marshal(wire.Receipts{Receipts: []string{string(w.get("/v1/main/receipts/%d", w.logIndex(other)))}})
-	}}), refused, "submit", w.line(w.device())...)
+	}}), refused, "cert submit", w.line(w.device())...)
 
 	// For a revoked certificate, the command must report neither a new publication nor a good status.
 	revokedCert := w.published()
 	goodThen := w.get("/v1/main/status/%d", w.logIndex(revokedCert))
-	w.must("revoke", w.admins(revokedCert)...)
+	w.must("cert revoke", w.admins(revokedCert)...)
 	w.expect("revoked, reported as accepted at its old index", alterByClass(map[string]func(*answer){"transactions": accepted(w.logIndex(revokedCert))}), refused,
-		"submit", w.line(revokedCert)...)
+		"cert submit", w.line(revokedCert)...)
 	w.expect("revoked, answered with the transaction that published it", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		index := w.logIndex(revokedCert)
 		r.LogIndex, r.Verdicts[0] = index-1, wire.Verdict{LogIndex: &index}
-	})}), refused, "submit", w.line(revokedCert)...)
+	})}), refused, "cert submit", w.line(revokedCert)...)
 	w.expect("revoked, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate,
-		"submit", w.line(revokedCert)...)
+		"cert submit", w.line(revokedCert)...)
 	w.expect("published, reported at another certificate's index", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(revokedCert)), "records": pointTo(w.t, other, w.logIndex(revokedCert))}), refused,
-		"submit", w.line(other)...)
+		"cert submit", w.line(other)...)
 
 	// The node presents a wrong genesis entry for the channel.
 	stranger := newWorld(t, 1)
 	w.expect("genesis entry of another consortium", alterByClass(map[string]func(*answer){"channel": body(stranger.get("/v1/main/receipts/0"))}), refused,
-		"submit", w.line(w.device())...)
+		"cert submit", w.line(w.device())...)
 	w.expect("another entry as the genesis entry", alterByClass(map[string]func(*answer){"channel": body(w.get("/v1/main/receipts/%d", w.logIndex(other)-1))}), refused,
-		"submit", w.line(w.device())...)
+		"cert submit", w.line(w.device())...)
 	if w.traffic.seen["transactions"] != 0 {
 		t.Error("the command signed a transaction for an unverified channel")
 	}
@@ -238,11 +238,11 @@ func TestProxyLiesToSubmit(t *testing.T) {
 	w.expect("JSON with extra white space", alterByClass(map[string]func(*answer){
 		"transactions":  func(a *answer) { a.body = bytes.ReplaceAll(a.body, []byte(`,"`), []byte(",\n \"")) },
 		"many receipts": func(a *answer) { a.body = append([]byte(" "), a.body...) },
-	}), []int{cli.ExitYes}, "submit", w.line(w.device())...)
+	}), []int{cli.ExitYes}, "cert submit", w.line(w.device())...)
 	// Only the numeric code counts and its name is for display, so the command must succeed.
 	w.expect("wrong name for the reason code", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.Verdicts[0].Reason, r.Height = "splendid", 7
-	})}), []int{cli.ExitYes}, "submit", w.line(w.device())...)
+	})}), []int{cli.ExitYes}, "cert submit", w.line(w.device())...)
 }
 
 func TestProxyLiesAboutStatus(t *testing.T) {
@@ -250,22 +250,22 @@ func TestProxyLiesAboutStatus(t *testing.T) {
 	w := newWorld(t, 1)
 	a, b := w.published(), w.published()
 	goodReceipt, goodStatus := w.get("/v1/main/receipts/%d", w.logIndex(a)), w.get("/v1/main/status/%d", w.logIndex(a))
-	w.must("suspend", w.line(a)...)
+	w.must("cert suspend", w.line(a)...)
 	suspendedStatus := w.get("/v1/main/status/%d", w.logIndex(a))
-	w.must("resume", w.admins(a)...)
+	w.must("cert resume", w.admins(a)...)
 	resumedStatus := w.get("/v1/main/status/%d", w.logIndex(a))
-	w.must("revoke", w.admins(b)...)
+	w.must("cert revoke", w.admins(b)...)
 	revokedB := w.get("/v1/main/status/%d", w.logIndex(b))
 
-	w.expect("another certificate's revocation", alterByClass(map[string]func(*answer){"status": body(revokedB)}), refused, "status", a)
-	w.expect("its own old suspension", alterByClass(map[string]func(*answer){"status": body(suspendedStatus)}), indeterminate, "status", a)
+	w.expect("another certificate's revocation", alterByClass(map[string]func(*answer){"status": body(revokedB)}), refused, "cert status", a)
+	w.expect("its own old suspension", alterByClass(map[string]func(*answer){"status": body(suspendedStatus)}), indeterminate, "cert status", a)
 	w.expect("resumed, with the cause omitted", alterByClass(map[string]func(*answer){"status": rewriteStatus(func(_ *tlog.Proof, x *ledger.StatusExtra) {
 		x.Cause = nil // The chunk still proves the status good, so the command succeeds.
-	})}), []int{cli.ExitYes}, "status", a)
+	})}), []int{cli.ExitYes}, "cert status", a)
 
-	w.must("revoke", w.admins(a)...)
-	w.expect("proof from before the suspension, with a new receipt", alterByClass(map[string]func(*answer){"status": body(goodStatus)}), indeterminate, "status", a)
-	w.expect("proof from before the revocation, with a new receipt", alterByClass(map[string]func(*answer){"status": body(resumedStatus)}), indeterminate, "status", a)
+	w.must("cert revoke", w.admins(a)...)
+	w.expect("proof from before the suspension, with a new receipt", alterByClass(map[string]func(*answer){"status": body(goodStatus)}), indeterminate, "cert status", a)
+	w.expect("proof from before the revocation, with a new receipt", alterByClass(map[string]func(*answer){"status": body(resumedStatus)}), indeterminate, "cert status", a)
 	w.expect("an old proof under the newest checkpoint", alterByClass(map[string]func(*answer){"status": func(x *answer) {
 		now, err := tlog.ParseProof(x.body)
 		if err != nil {
@@ -277,7 +277,7 @@ func TestProxyLiesAboutStatus(t *testing.T) {
 		}
 		old.Note = now.Note
 		x.body = old.Format()
-	}}), refused, "status", a)
+	}}), refused, "cert status", a)
 	w.expect("the old epoch, proved under the newest checkpoint", alterByClass(map[string]func(*answer){"status": rewriteStatus(func(p *tlog.Proof, x *ledger.StatusExtra) {
 		old, err := tlog.ParseProof(goodStatus)
 		if err != nil {
@@ -293,37 +293,37 @@ func TestProxyLiesAboutStatus(t *testing.T) {
 		}
 		*x = *was
 		p.Index, p.Path, p.Note = receipt.Index, receipt.Path, receipt.Note
-	})}), refused, "status", a)
+	})}), refused, "cert status", a)
 	w.expect("status bits set to good", alterByClass(map[string]func(*answer){"status": rewriteStatus(func(_ *tlog.Proof, x *ledger.StatusExtra) {
 		c := ledger.Chunk(x.Chunk)
 		c.Set(w.logIndex(a), ledger.Good)
 		x.Chunk, x.Cause = c[:], nil
-	})}), refused, "status", a)
+	})}), refused, "cert status", a)
 	w.expect("wrong chunk number", alterByClass(map[string]func(*answer){"status": rewriteStatus(func(_ *tlog.Proof, x *ledger.StatusExtra) {
 		x.Number++
-	})}), refused, "status", a)
+	})}), refused, "cert status", a)
 	w.expect("revoked, with the cause omitted", alterByClass(map[string]func(*answer){"status": rewriteStatus(func(_ *tlog.Proof, x *ledger.StatusExtra) {
 		x.Cause = nil
-	})}), refused, "status", a)
+	})}), refused, "cert status", a)
 	c := w.published()
-	w.expect("index of a good certificate", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(c))}), refused, "status", a)
-	w.expect("the receipt of a good certificate", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(c)), "many receipts": oneReceipt(w.get("/v1/main/receipts/%d", w.logIndex(c)))}), refused, "status", a)
-	w.expect("unknown, without a signed statement", alterByClass(map[string]func(*answer){"certificates": body([]byte(`{"log_indexes":[null]}`))}), indeterminate, "status", a)
-	w.expect("unknown, with the statement for another certificate", alterByClass(map[string]func(*answer){"certificates": body(w.absence(w.device()))}), indeterminate, "status", a)
-	w.expect("more indexes than requested", alterByClass(map[string]func(*answer){"certificates": body([]byte(`{"log_indexes":[1,2]}`))}), refused, "status", a)
+	w.expect("index of a good certificate", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(c))}), refused, "cert status", a)
+	w.expect("the receipt of a good certificate", alterByClass(map[string]func(*answer){"certificates": locateAt(w.logIndex(c)), "many receipts": oneReceipt(w.get("/v1/main/receipts/%d", w.logIndex(c)))}), refused, "cert status", a)
+	w.expect("unknown, without a signed statement", alterByClass(map[string]func(*answer){"certificates": body([]byte(`{"log_indexes":[null]}`))}), indeterminate, "cert status", a)
+	w.expect("unknown, with the statement for another certificate", alterByClass(map[string]func(*answer){"certificates": body(w.absence(w.device()))}), indeterminate, "cert status", a)
+	w.expect("more indexes than requested", alterByClass(map[string]func(*answer){"certificates": body([]byte(`{"log_indexes":[1,2]}`))}), refused, "cert status", a)
 
 	// A chunk covers 1,024 entries, so a good neighbour has the same proof and the command must succeed.
 	d := w.published()
-	w.expect("a good neighbour's proof", alterByClass(map[string]func(*answer){"status": body(w.get("/v1/main/status/%d", w.logIndex(c)))}), []int{cli.ExitYes}, "status", d)
+	w.expect("a good neighbour's proof", alterByClass(map[string]func(*answer){"status": body(w.get("/v1/main/status/%d", w.logIndex(c)))}), []int{cli.ExitYes}, "cert status", d)
 
 	// A client cannot distinguish a complete, older answer from the newest one. It can only verify and print its age,
 	// and limit it with --max-age. The members attest to a new time every 30 seconds.
 	replay := alterByClass(map[string]func(*answer){"status": body(goodStatus), "many receipts": oneReceipt(goodReceipt)})
-	out := w.expect("complete answer from before the revocation", replay, []int{cli.ExitYes}, "status", a)
+	out := w.expect("complete answer from before the revocation", replay, []int{cli.ExitYes}, "cert status", a)
 	if !regexp.MustCompile(`status     good as of 20`).MatchString(out) {
 		t.Errorf("the output does not show the time of the status:\n%s", out)
 	}
-	w.expect("complete answer older than --max-age", replay, indeterminate, "status", "--max-age", "0s", a)
+	w.expect("complete answer older than --max-age", replay, indeterminate, "cert status", "--max-age", "0s", a)
 }
 
 func TestProxyLiesAboutChanges(t *testing.T) {
@@ -337,26 +337,26 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 	cert := w.published()
 	goodThen := w.get("/v1/main/status/%d", w.logIndex(cert))
 	w.expect("refused, reported as accepted", alterByClass(map[string]func(*answer){"transactions": accepted}), refused,
-		"revoke", "--signer", w.key("admin-1.key"), cert)
+		"cert revoke", "--signer", w.key("admin-1.key"), cert)
 	w.expect("refused, reported as accepted, with an old proof that it is good", alterByClass(map[string]func(*answer){"transactions": accepted, "many statuses": oneStatus(goodThen)}), refused,
-		"resume", w.admins(cert)...)
+		"cert resume", w.admins(cert)...)
 	w.expect("accepted, reported as refused", alterByClass(map[string]func(*answer){"transactions": rewriteResult(func(r *wire.Result) {
 		r.Verdicts[0] = wire.Verdict{Code: reason.NotAuthorised}
-	})}), refused, "suspend", w.line(cert)...)
+	})}), refused, "cert suspend", w.line(cert)...)
 	suspendedThen := w.get("/v1/main/status/%d", w.logIndex(cert))
 	w.expect("refused because already suspended, reported as accepted", alterByClass(map[string]func(*answer){"transactions": accepted}), refused,
-		"suspend", w.line(cert)...)
+		"cert suspend", w.line(cert)...)
 
 	// The ledger accepts the change, but the node returns a proof from before it.
-	w.expect("resumed, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate, "resume", w.admins(cert)...)
-	w.expect("suspended again, with the proof of the first suspension", alterByClass(map[string]func(*answer){"many statuses": oneStatus(suspendedThen)}), indeterminate, "suspend", w.line(cert)...)
-	w.expect("revoked, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate, "revoke", w.admins(cert)...)
+	w.expect("resumed, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate, "cert resume", w.admins(cert)...)
+	w.expect("suspended again, with the proof of the first suspension", alterByClass(map[string]func(*answer){"many statuses": oneStatus(suspendedThen)}), indeterminate, "cert suspend", w.line(cert)...)
+	w.expect("revoked, with an old proof that it is good", alterByClass(map[string]func(*answer){"many statuses": oneStatus(goodThen)}), indeterminate, "cert revoke", w.admins(cert)...)
 
 	// The change never reaches the ledger, and the proxy replays the result of an earlier change.
-	for _, action := range []string{"revoke", "suspend", "resume"} {
+	for _, action := range []string{"cert revoke", "cert suspend", "cert resume"} {
 		first := w.suspended()
-		if action == "suspend" {
-			w.must("resume", w.admins(first)...)
+		if action == "cert suspend" {
+			w.must("cert resume", w.admins(first)...)
 		}
 		var result []byte
 		w.traffic.withHook(func(c string, body []byte, a *answer) []byte {
@@ -370,8 +370,8 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 			}
 		})
 		second := w.suspended()
-		if action == "suspend" {
-			w.must("resume", w.admins(second)...)
+		if action == "cert suspend" {
+			w.must("cert resume", w.admins(second)...)
 		}
 		before := w.get("/v1/main/")
 		swallow := func(c string, body []byte, a *answer) []byte {
@@ -395,16 +395,16 @@ func TestProxyLiesAboutChanges(t *testing.T) {
 
 	// The node points the command at the wrong certificate.
 	x, y := w.published(), w.published()
-	w.expect("pointed at another certificate", alterByClass(map[string]func(*answer){"records": pointTo(w.t, x, w.logIndex(y))}), refused, "revoke", w.admins(x)...)
+	w.expect("pointed at another certificate", alterByClass(map[string]func(*answer){"records": pointTo(w.t, x, w.logIndex(y))}), refused, "cert revoke", w.admins(x)...)
 	w.expect("pointed at another certificate, with its receipt", alterByClass(map[string]func(*answer){"records": pointTo(w.t, x, w.logIndex(y)),
-		"receipts": body(w.get("/v1/main/receipts/%d", w.logIndex(y)))}), refused, "revoke", w.admins(x)...)
-	w.must("status", x)
-	w.must("status", y)
+		"receipts": body(w.get("/v1/main/receipts/%d", w.logIndex(y)))}), refused, "cert revoke", w.admins(x)...)
+	w.must("cert status", x)
+	w.must("cert status", y)
 	none := body([]byte(`{"records":[],"more":false}`))
 	w.expect("reported as unknown, without a signed statement", alterByClass(map[string]func(*answer){"records": none, "certificates": body([]byte(`{"log_indexes":[null]}`))}), indeterminate,
-		"revoke", w.admins(x)...)
-	w.must("status", x)
-	w.expect("missing from the records, but found by lookup", alterByClass(map[string]func(*answer){"records": none}), []int{cli.ExitYes}, "revoke", w.admins(x)...)
+		"cert revoke", w.admins(x)...)
+	w.must("cert status", x)
+	w.expect("missing from the records, but found by lookup", alterByClass(map[string]func(*answer){"records": none}), []int{cli.ExitYes}, "cert revoke", w.admins(x)...)
 }
 
 // TestConcurrentStatusChange checks the exit code when another client changes the status between a command's change and
@@ -421,9 +421,9 @@ func TestConcurrentStatusChange(t *testing.T) {
 		}
 	}
 	cert := w.published()
-	w.expect("suspended, and resumed by the owner at once", meanwhile("resume", w.admins(cert)...), refused, "suspend", w.line(cert)...)
-	w.expect("suspended, and suspended by the owner too", meanwhile("suspend", w.admins(cert)...), []int{cli.ExitYes}, "suspend", w.line(cert)...)
-	w.expect("resumed, and revoked", meanwhile("revoke", w.admins(cert)...), refused, "resume", w.admins(cert)...)
+	w.expect("suspended, and resumed by the owner at once", meanwhile("cert resume", w.admins(cert)...), refused, "cert suspend", w.line(cert)...)
+	w.expect("suspended, and suspended by the owner too", meanwhile("cert suspend", w.admins(cert)...), []int{cli.ExitYes}, "cert suspend", w.line(cert)...)
+	w.expect("resumed, and revoked", meanwhile("cert revoke", w.admins(cert)...), refused, "cert resume", w.admins(cert)...)
 }
 
 // TestDryRunCannotBeSubmitted checks that the ledger refuses a dry-run transaction that an eavesdropper replays.
@@ -437,7 +437,7 @@ func TestDryRunCannotBeSubmitted(t *testing.T) {
 			seen = body
 		}
 		return body
-	}, []int{cli.ExitYes}, "submit", append([]string{"--dry-run"}, w.line(cert)...)...)
+	}, []int{cli.ExitYes}, "cert submit", append([]string{"--dry-run"}, w.line(cert)...)...)
 	if len(seen) == 0 {
 		t.Fatal("the proxy saw no dry run")
 	}
@@ -449,13 +449,13 @@ func TestDryRunCannotBeSubmitted(t *testing.T) {
 	if resp.StatusCode != http.StatusForbidden {
 		t.Errorf("replayed dry run: got %s, want 403", resp.Status)
 	}
-	if code, _ := w.run(w.node, "status", cert); code != cli.ExitUnknown {
+	if code, _ := w.run(w.node, "cert status", cert); code != cli.ExitUnknown {
 		t.Errorf("status after a dry run: exit %d, want unknown", code)
 	}
 	// The result of a dry run is one node's unverified prediction, so the command succeeds if the node lies. The real
 	// submission would expose the lie.
 	w.expect("refused dry run, reported as accepted", alterByClass(map[string]func(*answer){"dry-run": rewriteResult(func(r *wire.Result) { r.Verdicts[0].Code = reason.Accepted })}),
-		[]int{cli.ExitYes}, "submit", append([]string{"--dry-run"}, w.line(w.deviceOf("OTHER"))...)...)
+		[]int{cli.ExitYes}, "cert submit", append([]string{"--dry-run"}, w.line(w.deviceOf("OTHER"))...)...)
 }
 
 // TestProxyTooBusyToProve checks that "status" reaches no verdict if a node locates the certificates but then is busy
@@ -479,12 +479,12 @@ func TestProxyTooBusyToProve(t *testing.T) {
 		{"dropped", "unanswered", func(a *answer) { a.dropped = true }},
 	} {
 		for _, kind := range []string{"many receipts", "many statuses"} {
-			out := w.expect(x.name, alterByClass(map[string]func(*answer){kind: x.alter}), indeterminate, "status", a, b)
+			out := w.expect(x.name, alterByClass(map[string]func(*answer){kind: x.alter}), indeterminate, "cert status", a, b)
 			if !strings.Contains(out, "2 certificates: 2 "+x.word) {
 				t.Errorf("%s for %s: the summary does not name the cause\n%s", x.name, kind, out)
 			}
 		}
-		w.expect(x.name+", single certificate", alterByClass(map[string]func(*answer){"many receipts": x.alter}), []int{cli.ExitNoNode}, "status", a)
+		w.expect(x.name+", single certificate", alterByClass(map[string]func(*answer){"many receipts": x.alter}), []int{cli.ExitNoNode}, "cert status", a)
 	}
 }
 
@@ -494,10 +494,10 @@ func TestProxyBrieflyRateLimits(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 1)
-	for _, x := range [][2]string{{"submit", "many receipts"}, {"status", "certificates"}, {"status", "many receipts"}, {"status", "many statuses"}} {
+	for _, x := range [][2]string{{"cert submit", "many receipts"}, {"cert status", "certificates"}, {"cert status", "many receipts"}, {"cert status", "many statuses"}} {
 		commandCase, kind := x[0], x[1]
 		args := []string{w.published(), w.published()}
-		if commandCase == "submit" {
+		if commandCase == "cert submit" {
 			args = w.line(w.device())
 		}
 		attempts := 0
@@ -524,15 +524,15 @@ func TestFailoverFromLaggingNode(t *testing.T) {
 			before[c] = a.body
 		}
 		return body
-	}, indeterminate, "history", cert)
-	w.must("submit", w.line(cert)...)
+	}, indeterminate, "cert history", cert)
+	w.must("cert submit", w.line(cert)...)
 	w.withHonestNode = true
 	out := w.expect("after it is published", func(c string, raw []byte, a *answer) []byte {
 		if a != nil && before[c] != nil {
 			body(before[c])(a)
 		}
 		return raw
-	}, []int{cli.ExitYes}, "history", "--node", w.node, cert)
+	}, []int{cli.ExitYes}, "cert history", "--node", w.node, cert)
 	if !strings.Contains(out, "\npublished    log index ") {
 		t.Errorf("the output does not show the publication:\n%s", out)
 	}

@@ -31,7 +31,7 @@ func lifecycleCases() []commandCase {
 // historyEndsWith returns a check that the device's history ends in the given state.
 func historyEndsWith(now string) func(w *world, cert, out string) bool {
 	return func(w *world, cert, _ string) bool {
-		_, out := w.run(w.node, "history", cert) // The exit code is not 0 for a retired device.
+		_, out := w.run(w.node, "cert history", cert) // The exit code is not 0 for a retired device.
 		return strings.Contains(out, "now          "+now)
 	}
 }
@@ -50,7 +50,7 @@ func (w *world) publishWithKeys() string {
 		w.local("device", "new", "--org", "acme-cells", "--serial", fmt.Sprintf("ACME-%d", w.serial), "--out", to)
 	}
 	cert := filepath.Join(dir, "cert.pem")
-	w.must("submit", w.line(cert)...)
+	w.must("cert submit", w.line(cert)...)
 	return cert
 }
 

@@ -22,21 +22,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/auditor"
-	"github.com/quorate-pki/quorate/programs/cli/demo"
-	"github.com/quorate-pki/quorate/programs/cli/device"
-	"github.com/quorate-pki/quorate/programs/cli/govern"
-	"github.com/quorate-pki/quorate/programs/cli/operate"
-	"github.com/quorate-pki/quorate/programs/cli/org"
-	"github.com/quorate-pki/quorate/programs/cli/rely"
+	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -116,7 +108,7 @@ func newWorld(t *testing.T, members int) *world {
 	ctx, cancel := context.WithCancel(context.Background())
 	out, in := io.Pipe()
 	done := make(chan error, 1)
-	up := newRoot()
+	up := tree.New()
 	genesis := filepath.Join(t.TempDir(), "genesis.json")
 	if err := os.WriteFile(genesis, harness.FixedGenesis(members), 0o644); err != nil {
 		t.Fatal(err)
@@ -146,8 +138,8 @@ func newWorld(t *testing.T, members int) *world {
 	t.Cleanup(p.Close)
 	w.proxy = p.URL
 	// Once a submission has succeeded there is a leader, so later commands do not need to wait for an election.
-	if code, out := run(append([]string{"submit", "--node", w.node, "--policy", filepath.Join(w.dir, bootstrap.PolicyName)}, w.line(w.device())...)...); code != cli.ExitYes {
-		t.Fatalf("quorate submit: exit %d\n%s", code, out)
+	if code, out := run(append([]string{"cert", "submit", "--node", w.node, "--policy", filepath.Join(w.dir, bootstrap.PolicyName)}, w.line(w.device())...)...); code != cli.ExitYes {
+		t.Fatalf("quorate cert submit: exit %d\n%s", code, out)
 	}
 	return w
 }
@@ -206,12 +198,7 @@ func (i *interceptor) hooked() bool {
 }
 
 // run runs a command in this process.
-func run(args ...string) (int, string) { return cli.Execute(context.Background(), newRoot(), args...) }
-
-// newRoot returns the commands that are tested behind the proxy.
-func newRoot() *cobra.Command {
-	return cli.NewRoot(demo.Group(), device.Group(), org.Group(), rely.Group(), operate.Group(), govern.Group(), auditor.Group())
-}
+func run(args ...string) (int, string) { return cli.Execute(context.Background(), tree.New(), args...) }
 
 // must runs a command against the honest node, and fails the test unless it succeeds.
 func (w *world) must(commandCase string, args ...string) string {
@@ -274,14 +261,14 @@ func (w *world) deviceOf(prefix string) string {
 func (w *world) published() string {
 	w.t.Helper()
 	cert := w.device()
-	w.must("submit", w.line(cert)...)
+	w.must("cert submit", w.line(cert)...)
 	return cert
 }
 
 func (w *world) suspended() string {
 	w.t.Helper()
 	cert := w.published()
-	w.must("suspend", w.line(cert)...)
+	w.must("cert suspend", w.line(cert)...)
 	return cert
 }
 
@@ -349,7 +336,7 @@ func TestProxyUnaltered(t *testing.T) {
 				t.Errorf("%s sent no request of class %s: %v", v.name, c, w.traffic.seen)
 			}
 		}
-		if (v.command == "status" || v.command == "follow") && !slices.Contains(v.classes, "records") {
+		if (v.command == "cert status" || v.command == "audit log") && !slices.Contains(v.classes, "records") {
 			// The owner's name is looked up only for display, and the result does not depend on it.
 			delete(w.traffic.seen, "records")
 			delete(w.traffic.seen, "receipts")
@@ -418,8 +405,8 @@ func TestProxyBreaksAnswers(t *testing.T) {
 				}, func() {
 					code, out := w.run(w.proxy, v.command, v.args(w, subject)...)
 					// Records only help to find a certificate. Without them a command asks in another way, and
-					// verifies that answer. "revoke" reads the history only for a remark.
-					optional := kind == "records" || kind == "history" && v.command == "revoke"
+					// verifies that answer. "cert revoke" reads the history only for a remark.
+					optional := kind == "records" || kind == "history" && v.command == "cert revoke"
 					if code == cli.ExitYes && (!optional || !v.outputIsTrue(w, subject, out)) {
 						t.Errorf("%s, %s %s: exit 0\n%s", v.name, kind, b.name, out)
 					}
@@ -447,7 +434,7 @@ func TestProxyFlipsBits(t *testing.T) {
 	for _, v := range commandCases() {
 		for _, kind := range v.classes {
 			positions, n := 6, 0
-			if v.command == "status" {
+			if v.command == "cert status" {
 				positions = 60
 			}
 			if v.readOnly() {

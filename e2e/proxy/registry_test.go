@@ -30,31 +30,31 @@ func registryCases() []commandCase {
 				return []string{`"scope":"organisation","target":"` + w.org(org) + `"`}
 			})},
 
-		{"namespace list", "namespace list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
+		{"org namespaces", "org namespaces", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
 
-		{"line list", "line list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
-		{"line register", "line register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
+		{"org key list", "org key list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
+		{"org key register", "org key register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
 			return []string{`"id":"` + keyID(w.t, key) + `","owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `","` + w.namespace("acme-cells.example") + `"]`}
 		})},
-		{"line revoke", "line revoke", (*world).registeredLineKey, func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
+		{"org key revoke", "org key revoke", (*world).registeredLineKey, func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
 			entryContains(func(w *world, key string) []string {
 				return []string{`"scope":"line-key","target":"` + keyID(w.t, key) + `"`}
 			})},
 
-		{"ca list", "ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
-		{"ca register", "ca register", (*world).retiredCA, (*world).registerCAArgs, signed, true, entryContains(func(w *world, path string) []string {
+		{"org ca list", "org ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
+		{"org ca register", "org ca register", (*world).retiredCA, (*world).registerCAArgs, signed, true, entryContains(func(w *world, path string) []string {
 			return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `"]`}
 		})},
-		{"ca retire", "ca retire", (*world).endorsingCA, func(w *world, path string) []string {
+		{"org ca retire", "org ca retire", (*world).endorsingCA, func(w *world, path string) []string {
 			return append([]string{"--key", path + ".key"}, w.admins(path)...)
 		}, signed, true,
 			entryContains(func(w *world, _ string) []string {
 				return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":[]`}
 			})},
-		{"ca responders", "ca responders", func(w *world) string { w.registeredCA(); return w.caFile() }, func(_ *world, path string) []string {
+		{"org ca responders", "org ca responders", func(w *world) string { w.registeredCA(); return w.caFile() }, func(_ *world, path string) []string {
 			return []string{"--key", path + ".key", path}
 		}, []string{"records", "entries", "epoch", "delegations", "ocsp"}, true, nil},
-		{"ca revoke", "ca revoke", (*world).vendorCA, func(w *world, path string) []string {
+		{"org ca revoke", "org ca revoke", (*world).vendorCA, func(w *world, path string) []string {
 			return append(w.vendorSigner(filepath.Base(filepath.Dir(path))), path)
 		}, withoutRecords, true, entryContains(func(w *world, path string) []string {
 			id, err := input.CANamed(path)
@@ -72,7 +72,7 @@ func rowsMatch(w *world, subject, out string) bool {
 	used, spaces := regexp.MustCompile(` \d+/`), regexp.MustCompile(` +`)
 	plain := func(s string) string { return spaces.ReplaceAllString(used.ReplaceAllString(s, " /"), " ") }
 	honest := ""
-	for _, list := range []string{"org list", "namespace list", "line list", "ca list"} {
+	for _, list := range []string{"org list", "org namespaces", "org key list", "org ca list"} {
 		honest += plain(w.must(list))
 	}
 	for line := range strings.Lines(out) {
@@ -146,7 +146,7 @@ func (w *world) registerLineArgs(key string) []string {
 func (w *world) registeredLineKey() string {
 	w.t.Helper()
 	key := w.keyPair()
-	w.must("line register", w.registerLineArgs(key)...)
+	w.must("org key register", w.registerLineArgs(key)...)
 	return key
 }
 
@@ -154,7 +154,7 @@ func (w *world) registeredLineKey() string {
 func (w *world) retiredCA() string {
 	w.t.Helper()
 	path := w.endorsingCA()
-	w.must("ca retire", append([]string{"--key", path + ".key"}, w.admins(path)...)...)
+	w.must("org ca retire", append([]string{"--key", path + ".key"}, w.admins(path)...)...)
 	return path
 }
 
@@ -164,7 +164,7 @@ func (w *world) vendorCA() string {
 	org := w.newVendor()
 	path := w.vendorFile(org, "ca.pem")
 	newCA(w.t, path)
-	w.must("ca register", append(w.vendorSigner(org), "--key", path+".key", path)...)
+	w.must("org ca register", append(w.vendorSigner(org), "--key", path+".key", path)...)
 	return path
 }
 
@@ -180,6 +180,6 @@ func (w *world) endorsingCA() string {
 	if _, err := os.Stat(path); err != nil {
 		newCA(w.t, path)
 	}
-	w.run(w.node, "ca register", w.registerCAArgs(path)...) // This fails if the CA is already registered.
+	w.run(w.node, "org ca register", w.registerCAArgs(path)...) // This fails if the CA is already registered.
 	return path
 }

@@ -19,19 +19,19 @@ import (
 // relyCases returns the cases for a relying party's commands, which read the trust policy and certificate statuses.
 func relyCases() []commandCase {
 	return []commandCase{
-		{"status", "status", (*world).published, plain, []string{"certificates", "many receipts", "status"}, false, statusExits(cli.ExitYes)},
-		{"status of a list", "status", (*world).published, func(_ *world, c string) []string { return []string{c, c} },
+		{"status", "cert status", (*world).published, plain, []string{"certificates", "many receipts", "status"}, false, statusExits(cli.ExitYes)},
+		{"status of a list", "cert status", (*world).published, func(_ *world, c string) []string { return []string{c, c} },
 			[]string{"certificates", "many receipts", "many statuses"}, true, statusExits(cli.ExitYes)},
-		{"history", "history", (*world).published, plain, []string{"certificate history", "history"},
+		{"history", "cert history", (*world).published, plain, []string{"certificate history", "history"},
 			false, statusExits(cli.ExitYes)},
-		{"history by a CA", "history", (*world).publishIssued, plain, []string{"certificate history", "history"},
+		{"history by a CA", "cert history", (*world).publishIssued, plain, []string{"certificate history", "history"},
 			true, statusExits(cli.ExitYes)},
 		{"policy fetch", "policy fetch", (*world).newPath, (*world).fetchPolicyArgs, []string{"records", "entries", "epoch"}, false, policyMatches},
 		{"policy update", "policy update", (*world).policyCopy, func(w *world, path string) []string { return []string{"--policy", path} },
 			[]string{"records", "entries", "epoch"}, true, policyMatches},
 		{"policy responders", "policy responders", (*world).newPath, func(w *world, path string) []string { return []string{"--out", remove(w.t, path)} },
 			[]string{"records", "entries", "epoch", "ocsp"}, true, responderMatches},
-		{"snapshot fetch", "snapshot fetch", (*world).snapshot, (*world).pullSnapshotArgs, []string{"snapshot"}, false, (*world).snapshotVerifies},
+		{"cert snapshot fetch", "cert snapshot fetch", (*world).snapshot, (*world).pullSnapshotArgs, []string{"snapshot"}, false, (*world).snapshotVerifies},
 	}
 }
 
@@ -86,7 +86,7 @@ func policyMatches(w *world, path, _ string) bool {
 func (w *world) snapshot() string {
 	w.t.Helper()
 	path := w.newPath()
-	w.must("snapshot fetch", "--out", path+".before")
+	w.must("cert snapshot fetch", "--out", path+".before")
 	w.published()
 	return path
 }
@@ -98,7 +98,7 @@ func (w *world) pullSnapshotArgs(path string) []string {
 }
 
 func (w *world) snapshotVerifies(path, out string) bool {
-	code, checked := run("snapshot", "verify", "--policy", filepath.Join(w.dir, bootstrap.PolicyName), path)
+	code, checked := run("cert", "snapshot", "verify", "--policy", filepath.Join(w.dir, bootstrap.PolicyName), path)
 	return code == cli.ExitYes && strings.HasPrefix(out, checked)
 }
 

@@ -19,13 +19,13 @@ import (
 // ruleCases returns the cases for the commands that inspect admission rules.
 func ruleCases() []commandCase {
 	return []commandCase{
-		{"rule show", "rule show", (*world).activeRuleFile, noArgs, []string{"records", "receipts"}, false, func(w *world, _, out string) bool {
+		{"gov rule show", "gov rule show", (*world).activeRuleFile, noArgs, []string{"records", "receipts"}, false, func(w *world, _, out string) bool {
 			unverified := regexp.MustCompile(`from      height [0-9]+`) // The command's help says that the height is unverified.
-			return unverified.ReplaceAllString(out, "") == unverified.ReplaceAllString(w.must("rule show"), "")
+			return unverified.ReplaceAllString(out, "") == unverified.ReplaceAllString(w.must("gov rule show"), "")
 		}},
-		{"rule diff", "rule diff", (*world).activeRuleFile, plain, []string{"records", "receipts"}, true, nil},
-		{"rule try", "rule try", (*world).activeRuleFile, plain, []string{"checkpoint", "events", "records", "receipts"}, true, nil},
-		{"rule explain", "rule explain", (*world).published, plain, []string{"certificate history", "records", "receipts"}, true, nil},
+		{"gov rule diff", "gov rule diff", (*world).activeRuleFile, plain, []string{"records", "receipts"}, true, nil},
+		{"gov rule try", "gov rule try", (*world).activeRuleFile, plain, []string{"checkpoint", "events", "records", "receipts"}, true, nil},
+		{"gov rule explain", "gov rule explain", (*world).published, plain, []string{"certificate history", "records", "receipts"}, true, nil},
 	}
 }
 
@@ -100,22 +100,22 @@ func TestProxyLiesAboutRules(t *testing.T) {
 			}
 			return body
 		}, func() {
-			for _, v := range [][]string{{"rule show"}, {"rule try", filepath.Join(w.dir, "rule.star")}, {"rule explain", cert}, {"rule diff", filepath.Join(w.dir, "rule.star")}} {
+			for _, v := range [][]string{{"gov rule show"}, {"gov rule try", filepath.Join(w.dir, "rule.star")}, {"gov rule explain", cert}, {"gov rule diff", filepath.Join(w.dir, "rule.star")}} {
 				if code, out := w.run(w.proxy, v[0], v[1:]...); code != cli.ExitNo {
 					t.Errorf("%s: %s: exit %d\n%s", c.name, v[0], code, out)
 				}
 			}
 		})
 	}
-	// "rule try" must use only submissions that are in the log.
-	w.must("submit", w.line(cert)...)
+	// "gov rule try" must use only submissions that are in the log.
+	w.must("cert submit", w.line(cert)...)
 	w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 		if kind == "events" && a != nil {
 			a.body = []byte(strings.Replace(string(a.body), `"entry":"g`, `"entry":"h`, 1))
 		}
 		return body
 	}, func() {
-		if code, out := w.run(w.proxy, "rule try", filepath.Join(w.dir, "rule.star")); code != cli.ExitNo || !strings.Contains(out, "not-trusted") {
+		if code, out := w.run(w.proxy, "gov rule try", filepath.Join(w.dir, "rule.star")); code != cli.ExitNo || !strings.Contains(out, "not-trusted") {
 			t.Errorf("altered submissions: exit %d\n%s", code, out)
 		}
 	})
@@ -124,8 +124,8 @@ func TestProxyLiesAboutRules(t *testing.T) {
 			t.Errorf("gov show: exit %d\n%s", code, out)
 		}
 	}
-	if code, out := w.run(w.node, "rule show"); code != cli.ExitYes || strings.Count(out, "rule  ") != 2 {
-		t.Errorf("rule show with the honest node: exit %d\n%s", code, out)
+	if code, out := w.run(w.node, "gov rule show"); code != cli.ExitYes || strings.Count(out, "rule  ") != 2 {
+		t.Errorf("gov rule show with the honest node: exit %d\n%s", code, out)
 	}
 }
 

@@ -192,7 +192,7 @@ func (d *deployment) startClients() (stop func()) {
 func (d *deployment) liveOneDevice(n int) {
 	name := fmt.Sprint("NEW-1", n)
 	if !d.attempt("publish", name, "new-cells", `quorate device new --org new-cells --serial $NAME --out $NAME
-		quorate submit --signer keys/line.key $NAME/cert.pem`) {
+		quorate cert submit --signer keys/line.key $NAME/cert.pem`) {
 		return
 	}
 	_ = d.attempt("offer", name, "new-cells", `quorate device transfer --to op-one --offer $NAME/offer --signer keys/admin-1.key $NAME/cert.pem`) &&
@@ -202,7 +202,7 @@ func (d *deployment) liveOneDevice(n int) {
 			openssl cmp -cmd ir -server http://ca.op-one.example:8080/.well-known/cmp -trusted ../root.pem -msg_timeout 10 \
 				-cert cert.pem -key key.pem -extracerts cert.pem -newkey op.key -subject /CN=x -certout op.pem`)
 	if n%2 == 0 {
-		d.attempt("revoke", name, "new-cells", `touch $NAME/doomed; quorate revoke --signer keys/admin-1.key $NAME/cert.pem`)
+		d.attempt("revoke", name, "new-cells", `touch $NAME/doomed; quorate cert revoke --signer keys/admin-1.key $NAME/cert.pem`)
 	}
 }
 
@@ -216,9 +216,9 @@ const asApp = `export SSL_CERT_FILE=root.pem; ISSUER=https://login.op-one.exampl
 // signIn signs the subscriber in by CIBA.
 func (d *deployment) signIn(n int) {
 	d.attempt("login", fmt.Sprint("login-", n), "new-cells", asApp+`
-		while quorate sim approve --issuer $ISSUER --card alice.card --yes --wait 1ms; do :; done # Finish abandoned requests.
+		while quorate phone approve --issuer $ISSUER --card alice.card --yes --wait 1ms; do :; done # Finish abandoned requests.
 		id=$(app backchannel_authentication -d scope=openid --data-urlencode login_hint=tel:+8613800000001 | tee /dev/stderr | jq -r .auth_req_id)
-		quorate sim approve --issuer $ISSUER --card alice.card --yes
+		quorate phone approve --issuer $ISSUER --card alice.card --yes
 		app token -d grant_type=urn:openid:params:grant-type:ciba -d auth_req_id=$id | tee $NAME.json`)
 }
 
@@ -285,7 +285,7 @@ func (d *deployment) checkNothingIsLost() {
 
 // checkCertificate waits until the ledger and the gateway give the expected answers.
 func (d *deployment) checkCertificate(file, status, answer string) {
-	if out := d.must("new-cells", onLedger+"quorate status "+file+" || true"); !strings.Contains(out, "verdict: "+status) {
+	if out := d.must("new-cells", onLedger+"quorate cert status "+file+" || true"); !strings.Contains(out, "verdict: "+status) {
 		d.t.Errorf("%s should be %s:\n%s", file, status, out)
 	}
 	cert := d.must("new-cells", "openssl x509 -outform DER -in "+file+" | openssl base64 -A")

@@ -56,7 +56,7 @@ func (w *walkThrough) follow(page string) {
 	if w.commands > 25 || written != 1 {
 		t.Errorf("the page has %d commands and %d hand-written files, want at most 25 and exactly 1", w.commands, written)
 	}
-	w.run("new-cells", "quorate verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
+	w.run("new-cells", "quorate cert verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
 }
 
 // pageWithFreePorts returns a page with each address of a member replaced by a free one on this machine.

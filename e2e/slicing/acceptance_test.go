@@ -247,10 +247,10 @@ func (s *story) offers() {
 func (s *story) revocations() {
 	s.run(`as three; sepp second three 3; publish second three; new_ca other; sepp other other 3; publish other other`)
 	for _, c := range []struct{ name, script string }{
-		{"three", "quorate revoke $ADMINS --reason keyCompromise three.pem"},
-		{"other", "quorate ca retire $ADMINS --key other-ca.key other-ca.pem"},
-		{"other", "quorate ca revoke $ADMINS other-ca.pem"},
-		{"second", "quorate service-key revoke $ADMINS three.pub"},
+		{"three", "quorate cert revoke $ADMINS --reason keyCompromise three.pem"},
+		{"other", "quorate org ca retire $ADMINS --key other-ca.key other-ca.pem"},
+		{"other", "quorate org ca revoke $ADMINS other-ca.pem"},
+		{"second", "quorate org key revoke $ADMINS three.pub"},
 	} {
 		conn := s.open(s.tlsConfig(c.name))
 		s.run("as three; " + c.script)

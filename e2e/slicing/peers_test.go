@@ -131,13 +131,13 @@ func (w *world) enrol(operator string, plmn slicing.PLMN) {
 	c := &acme.Client{Directory: w.run("echo "+prefix+"_URL") + "/acme/directory", HTTPClient: &http.Client{Transport: transport}}
 
 	var credential enroll.Credential
-	testkit.Must(0, json.Unmarshal([]byte(w.run(as+"quorate serve credential add --template sepp --json --allow "+host)), &credential))
+	testkit.Must(0, json.Unmarshal([]byte(w.run(as+"quorate authority credential add --template sepp --json --allow "+host)), &credential))
 	account := acme.Account{PrivateKey: enrolltest.NewKey(w.t), TermsOfServiceAgreed: true}
 	testkit.Must(0, account.SetExternalAccountBinding(ctx, c, acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}))
 	account = testkit.Must(c.NewAccount(ctx, account))
 	order := testkit.Must(c.NewOrder(ctx, account, acme.Order{Identifiers: []acme.Identifier{{Type: "NfInstanceId", Value: instance}, {Type: "dns", Value: host}}}))
 	challenge := testkit.Must(c.GetAuthorization(ctx, account, order.Authorizations[0])).Challenges[0]
-	challenge.Payload = map[string]string{"tkauth": w.run(as + fmt.Sprintf("quorate acme token --nf-type SEPP --nf-instance-id %s --thumbprint='%s'",
+	challenge.Payload = map[string]string{"tkauth": w.run(as + fmt.Sprintf("quorate authority acme token --nf-type SEPP --nf-instance-id %s --thumbprint='%s'",
 		instance, testkit.Must(ours.Fingerprint(account.PrivateKey.Public()))))}
 	testkit.Must(c.InitiateChallenge(ctx, account, challenge))
 	key := enrolltest.NewKey(w.t)

@@ -122,9 +122,9 @@ func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID,
 			continue
 		}
 		name := d.Vendor + "/" + certifiedSerial(d.Certificates[0].DER, d.Serial)
-		advice := "revoke it with: quorate revoke --reason keyCompromise --offer revoke.offer " + name
+		advice := "revoke it with: quorate cert revoke --reason keyCompromise --offer revoke.offer " + name
 		if d.Owner != owner {
-			advice = "tell " + d.Vendor + ", or revoke the key with this board's key file: quorate revoke --signer key.pem"
+			advice = "tell " + d.Vendor + ", or revoke the key with this board's key file: quorate cert revoke --signer key.pem"
 		}
 		refused[i].Detail = fmt.Sprintf("key %x is published for %s; %s", d.KeyID, name, advice)
 	}

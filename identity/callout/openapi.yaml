@@ -6,7 +6,7 @@ info:
     The operator serves these three operations, each at a URL of its choice. The paths below stand for the settings
     persons.webhook_url, login.sim_url and login.token_url. Quorate follows no redirect and reads 16 KiB of a response.
 
-    Every request is signed as in Standard Webhooks 1.0, with the secret that `quorate webhook rotate` prints. A
+    Every request is signed as in Standard Webhooks 1.0, with the secret that `quorate serve webhook rotate` prints. A
     receiver must verify the signature and the timestamp, and should ignore fields and types that it does not know.
 paths:
   /webhook:

@@ -86,7 +86,7 @@ func call(ctx context.Context, l registry.Ledger, command string, arguments map[
 	err := registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: command, Arguments: arguments, Work: work}))
 	switch {
 	case registry.Refused(err, refusedNotApproved):
-		return reason.New(reason.DisclosureNotApproved, "the admins of %s must run: quorate disclosure approve %s",
+		return reason.New(reason.DisclosureNotApproved, "the admins of %s must run: quorate audit disclosure approve %s",
 			l.Operator(), arguments["id"])
 	case registry.Refused(err, refusedExpired):
 		return reason.New(reason.DisclosureExpired, "")

@@ -29,7 +29,7 @@ import (
 // returns nil if they know none. It also raises n.minSignSize and n.votedTo.
 func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 	if n.exchange == nil {
-		return nil, errors.New("the only member of a consortium cannot recover: it has no peers that know what it signed; use quorate recover plan")
+		return nil, errors.New("the only member of a consortium cannot recover: it has no peers that know what it signed; use quorate node continue plan")
 	}
 	heard, reported := map[string]bool{}, map[string]string{}
 	var newest *commit.Signed

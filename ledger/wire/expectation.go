@@ -11,7 +11,7 @@ import (
 
 // Expectation describes the results that a relying party should see for a certificate.
 type Expectation struct {
-	Verdict  Verdict `json:"verdict"`  // the result of `quorate status`; accepted means good
+	Verdict  Verdict `json:"verdict"`  // the result of `quorate cert status`; accepted means good
 	Sentence string  `json:"sentence"` // explains the verdict
 	OCSP     string  `json:"ocsp"`     // "good", "unknown", "revoked, REASON", or an RFC 6960 error such as "tryLater"
 	// A CA issued it, so members without that CA's responder certificate answer "unauthorized".

@@ -34,7 +34,7 @@ import (
 	"github.com/quorate-pki/quorate/policies/standard"
 )
 
-// DefaultGenesis is the genesis file that "quorate up" and "quorate bootstrap" use without --genesis.
+// DefaultGenesis is the genesis file that "quorate up" and "quorate channel new" use without --genesis.
 //
 //go:embed genesis.json
 var DefaultGenesis []byte
@@ -231,10 +231,10 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledge
 		// The keyMaker keeps its first error, which the end of this iteration checks.
 		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), public: from.Public}
 		if from.Public && o.LineKeys > 0 {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate line register once the channel runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate org key register once the channel runs", o.Name)
 		}
 		if from.Public && o.ServiceKey {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate service-key register once the channel runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate org key register --kind service once the channel runs", o.Name)
 		}
 		if !from.Public {
 			if err := os.MkdirAll(k.dir, 0o700); err != nil {

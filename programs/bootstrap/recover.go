@@ -15,7 +15,7 @@ import (
 )
 
 // ErrSoleMember is returned on an attempt to recover the only member of a consortium.
-var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from; use quorate recover plan with a backup")
+var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from; use quorate node continue plan with a backup")
 
 const RecoveringSuffix = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
 

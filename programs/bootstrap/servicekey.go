@@ -9,7 +9,7 @@ import (
 )
 
 // serviceKey generates service.key if the genesis file asks for it, and adds its registration to f. The key gets the
-// organisation's quotas, or those that "quorate service-key register" gives if the organisation has none.
+// organisation's quotas, or those that "quorate org key register --kind service" gives if the organisation has none.
 func (o *genesisOrg) serviceKey(f *ledger.GenesisConfig, k *keyMaker, roles uint64) error {
 	if !o.ServiceKey {
 		return nil

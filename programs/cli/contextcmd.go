@@ -17,7 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-func newContext() *cobra.Command {
+// NewContext returns the command "context".
+func NewContext() *cobra.Command {
 	cmd := Noun("context", "Save nodes, a trust policy and a service under a name",
 		newContextAdd(), newContextUse(), newContextList(), newContextRemove())
 	cmd.Long = `A context stores the defaults of --node, --policy and --service. Commands use the current context, or the one

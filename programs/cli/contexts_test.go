@@ -22,7 +22,7 @@ func runWithProbe(t *testing.T, want int, line string) string {
 		fmt.Fprint(cmd.OutOrStdout(), r.Nodes, " ", r.Policy)
 	}}
 	r.Flags(probe)
-	code, out := Execute(t.Context(), NewRoot(Group{Title: "Test:", Commands: []*cobra.Command{probe}}), strings.Fields(line)...)
+	code, out := Execute(t.Context(), Root(Noun("quorate", "", probe, NewContext())), strings.Fields(line)...)
 	if code != want {
 		t.Fatalf("%s: exit code %d, want %d\n%s", line, code, want, out)
 	}

@@ -15,11 +15,14 @@ import (
 
 // Noun returns a command that only groups its verbs. Its example is that of the first verb.
 func Noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Example: verbs[0].Example, Args: Args(cobra.NoArgs),
+	cmd := &cobra.Command{Use: name, Short: short, Args: Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			fmt.Fprintln(cmd.ErrOrStderr(), cmd.UsageString())
 			return input.Usage(fmt.Errorf("a command is missing; see %s --help", cmd.CommandPath()))
 		}}
+	if len(verbs) > 0 {
+		cmd.Example = verbs[0].Example
+	}
 	cmd.AddCommand(verbs...)
 	return cmd
 }

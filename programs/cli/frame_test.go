@@ -21,7 +21,7 @@ func TestFrame(t *testing.T) {
 		many := Stream(&cobra.Command{Use: "list"}, func(_ *cobra.Command, _ []string, emit func([]string) error) error {
 			return errors.Join(emit([]string{"a"}), emit([]string{"b"}))
 		}, Line(func(v []string) string { return v[0] }))
-		return NewRoot(Group{Title: "Things", Commands: []*cobra.Command{Noun("thing", "", one, many)}})
+		return Root(Noun("quorate", "", Noun("thing", "", one, many)))
 	}
 	for _, test := range []struct {
 		args, want string

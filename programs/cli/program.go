@@ -12,11 +12,11 @@ import (
 func NewProgram(name string, daemon *cobra.Command, more ...*cobra.Command) *cobra.Command {
 	word := daemon.Name()
 	daemon.Use = name + strings.TrimPrefix(daemon.Use, word)
-	daemon.AddCommand(append(more, newVersion())...)
+	daemon.AddCommand(more...)
 	daemon.CompletionOptions.DisableDefaultCmd = true
 
 	renamed := []string{"quorate " + word + " ", name + " "}
-	for _, cmd := range daemon.Commands() {
+	for _, cmd := range more {
 		renamed = append(renamed, "quorate "+cmd.Name(), name+" "+cmd.Name())
 	}
 	renameInExamples(daemon, strings.NewReplacer(renamed...))
@@ -41,7 +41,7 @@ func setUpRoot(root *cobra.Command) {
 		}
 		return cmp.Or(Durations(cmd.Flags()), Given(cmd, strings.Fields(cmd.Annotations[requiredFlags])...))
 	}
-	root.Version = thisBuild().String()
+	root.Version = versionText()
 	root.SetVersionTemplate("{{.Version}}")
 	root.SetFlagErrorFunc(FlagError)
 	setUpHelp(root)

@@ -189,7 +189,7 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 		return nil, err
 	}
 	if history.Foreign() {
-		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; give one of its operator certificates, or see quorate history", arg)
+		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; give one of its operator certificates, or see quorate cert history", arg)
 	}
 	i := CurrentCertificate(history, time.Now())
 	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s", arg, history.Certificates[i].LogIndex,

@@ -173,7 +173,7 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 				return
 			}
 			if errors.Is(errs[i], node.ErrNotInitialised) {
-				errs[i] = fmt.Errorf("%w; recreate it with quorate recover --dir %s --member %s", errs[i], c.Dir, m.Name)
+				errs[i] = fmt.Errorf("%w; recreate it with quorate node recover --dir %s --member %s", errs[i], c.Dir, m.Name)
 			}
 			if errs[i] != nil {
 				cancel() // The others may be waiting for this member.

@@ -74,10 +74,10 @@ func reference(root, scenarios *cobra.Command) string {
 	page.WriteString("This page has the same text as `quorate COMMAND --help`. [cli.md](cli.md) explains contexts and exit codes.\n\n")
 
 	var commands []*cobra.Command
-	for _, group := range append(slices.Clone(root.Groups()), &cobra.Group{Title: "Other commands:"}) {
+	for _, group := range root.Groups() {
 		var links []string
 		for _, cmd := range root.Commands() {
-			if cmd.GroupID == group.ID && cmd.IsAvailableCommand() && cmd.Name() != "completion" {
+			if cmd.GroupID == group.ID {
 				links = append(links, fmt.Sprintf("[%s](#quorate-%[1]s)", cmd.Name()))
 				commands = append(commands, documented(cmd)...)
 			}

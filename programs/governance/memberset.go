@@ -114,7 +114,7 @@ func WriteMemberFile(path string, l ledger.MemberSetLink) error {
 func ParseMemberFile(data []byte) (*ledger.MemberSetLink, *ledger.MemberSet, error) {
 	chain, err := ledger.ParseMemberChain(data)
 	if err != nil || len(chain.Links) != 1 {
-		return nil, nil, input.Usage(errors.New("this is not a file from quorate member change"))
+		return nil, nil, input.Usage(errors.New("this is not a file from quorate gov member change"))
 	}
 	m, refusal := ledger.ParseMemberSetStrict(chain.Links[0].Document)
 	if refusal != nil {

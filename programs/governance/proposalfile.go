@@ -197,7 +197,7 @@ func (f *Encoder) delay(given *string) (ledger.Millis, error) {
 	return now.Delay, nil
 }
 
-// A memberSetForm describes a member set that `quorate member change` wrote and `quorate sign` signed.
+// A memberSetForm describes a member set that `quorate gov member change` wrote and `quorate sign` signed.
 type memberSetForm struct {
 	File string `json:"file"`
 }

@@ -57,7 +57,7 @@ func (c *Channel) Private() bool { return c.genesis.Private }
 func (c *Channel) CheckDraft(d *ledger.ChannelDraft) error {
 	set := c.Set
 	if d.Main == (ledger.Hash{}) {
-		return errors.New("this is the draft of a consortium, not of an additional channel; see quorate bootstrap --help")
+		return errors.New("this is the draft of a consortium, not of an additional channel; see quorate channel --help")
 	}
 	if d.Main != c.ID {
 		return fmt.Errorf("the draft is for main channel %x, but --main is channel %x", d.Main, c.ID)

@@ -43,7 +43,7 @@ type Config struct {
 	// Channel is the channel id that the genesis block must have, as 64 hex digits. By default any block is accepted.
 	Channel string `json:"channel,omitempty"`
 
-	// Data is the node's data directory, which "quorate init" or "quorate recover" creates. Its parent must exist on
+	// Data is the node's data directory, which "quorate node init" or "quorate node recover" creates. Its parent must exist on
 	// the same file system. Never copy an old one back, because the member could then contradict what it has signed.
 	Data string `json:"data"`
 

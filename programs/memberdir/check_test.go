@@ -28,7 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/operate"
+	nodecmd "github.com/quorate-pki/quorate/programs/cli/node"
 	"github.com/quorate-pki/quorate/programs/memberdir"
 )
 
@@ -115,9 +115,9 @@ func publication(t *testing.T, dir string) []byte {
 	return tx.Encode()
 }
 
-// runFsck runs "quorate fsck" and returns its output and exit code.
+// runFsck runs "quorate node check" and returns its output and exit code.
 func runFsck(dir string, flags ...string) (out string, code int) {
-	code, out = cli.Execute(context.Background(), cli.NewRoot(operate.Group()), append([]string{"fsck", dir}, flags...)...)
+	code, out = cli.Execute(context.Background(), cli.Root(nodecmd.New()), append([]string{"check", dir}, flags...)...)
 	return out, code
 }
 

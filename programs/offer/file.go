@@ -184,7 +184,7 @@ func CheckWindow(expiry, now time.Time) error {
 // after an error, because the ledger executes each transaction only once.
 func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]ledger.Verdict, error) {
 	if f.Plan() != nil {
-		return nil, reason.New(reason.OfferUnsupported, "a recovery plan is not submitted; each member runs quorate recover execute")
+		return nil, reason.New(reason.OfferUnsupported, "a recovery plan is not submitted; each member runs quorate node continue execute")
 	}
 	if missing := len(f.Missing()); missing > 0 {
 		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed", len(f.Signers)-missing, len(f.Signers))

@@ -28,6 +28,6 @@ func describePlan(p *layout.Plan) *Description {
 	x.add("last block", "height %d of log %d, from %s", p.Start.Height, p.Start.Log, timestamp(p.Time.Time()))
 	x.add("entries kept", "%d, with root %x", p.Size, p.Root)
 	x.add("effect", "every later entry is lost for good, including revocations")
-	x.add("warning", "sign only if quorate recover check accepts this plan with every copy of the log that you can get")
+	x.add("warning", "sign only if quorate node continue check accepts this plan with every copy of the log that you can get")
 	return x
 }

@@ -208,7 +208,7 @@ func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate
 	case !answered:
 		return err
 	case !registered:
-		return reason.New(reason.IssuerNotReady, "it is not registered on the ledger; run quorate serve issuer add with the admins' keys")
+		return reason.New(reason.IssuerNotReady, "it is not registered on the ledger; run quorate authority issuer add with the admins' keys")
 	}
 	return nil
 }

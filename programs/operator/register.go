@@ -24,7 +24,7 @@ import (
 )
 
 // ErrNoDomain means that an operator owns no DNS namespace in which its devices could be named.
-var ErrNoDomain = errors.New("the operator has no DNS namespace; see quorate namespace --help")
+var ErrNoDomain = errors.New("the operator has no DNS namespace; see quorate org namespaces")
 
 // A registrar registers a service's CA and service key with the operator's admin keys.
 type registrar struct {

@@ -91,7 +91,7 @@ func copyEntries(ctx context.Context, s *source, cp tlog.Checkpoint, write write
 		}
 	}
 	if tree.Root() != cp.Root {
-		return reason.New(reason.BadCopy, "the entries in %s do not match its checkpoint; stop the node and run quorate fsck", s.name)
+		return reason.New(reason.BadCopy, "the entries in %s do not match its checkpoint; stop the node and run quorate node check", s.name)
 	}
 	return nil
 }

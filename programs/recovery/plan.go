@@ -88,7 +88,7 @@ func (s *Survey) Check(f *offer.File, now time.Time) error {
 	switch have := s.best.Plan(p.Log); {
 	case have.Start.Compare(p.Start) > 0:
 		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; "+
-			"if the channel is running again, use quorate node restore or quorate recover", s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
+			"if the channel is running again, use quorate node restore or quorate node recover", s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
 	case have != *p:
 		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, but the plan starts at height %d of log %d with root %x; "+
 			"pass the sources that the plan was written from", have.Start.Height, have.Start.Log, have.Root, p.Start.Height, p.Start.Log, p.Root)

@@ -17,14 +17,14 @@ dpkg --install /mnt/quorate.deb
 if systemctl is-active "${units[@]}"; then exit 1; fi
 
 # The node is the only member.
-quorate bootstrap --dir q --members 1
+quorate channel new --dir q --members 1
 export QUORATE_NODE=http://127.0.0.1:8440 QUORATE_POLICY=/etc/quorate/policy
 cp q/members/ca-a/{node.json,genesis.block,policy} /etc/quorate
 cp q/orgs/ca-a/{log,cosigning,block,tls,responder,mldsa}.key /etc/quorate/keys
 edit /etc/quorate/node.json '. + {keys: "keys", data: "/var/lib/quorate/data", channels: "/var/lib/quorate/channels",
 	responder: "/var/lib/quorate/responder.pem", monitor: "127.0.0.1:9001"}'
 chown -R quorate: /etc/quorate/keys /etc/quorate/node.json /etc/quorate/genesis.block
-runuser -u quorate -- quorate init --config /etc/quorate/node.json
+runuser -u quorate -- quorate node init --config /etc/quorate/node.json
 systemctl enable --now quorate-node
 eventually curl -fsS http://127.0.0.1:9001/readyz
 
@@ -60,9 +60,9 @@ answers() {
 		-H "Client-Cert: :$(openssl x509 -in cell/cert.pem -outform DER | base64 -w0):")" = "$1" ]
 }
 quorate device new --org acme-cells --serial ACME-000001 --out cell
-quorate submit --signer q/orgs/acme-cells/line.key cell/cert.pem
+quorate cert submit --signer q/orgs/acme-cells/line.key cell/cert.pem
 eventually answers 200
-quorate revoke --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key cell/cert.pem
+quorate cert revoke --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key cell/cert.pem
 eventually answers 403
 
 # The slice gate listens on a privileged port too. It has no partner, so its certificate is never verified.
@@ -92,7 +92,7 @@ systemctl kill --signal KILL quorate-node
 restarted() { [ "$(systemctl show --value --property NRestarts quorate-node)" = 1 ]; }
 eventually restarted
 eventually curl -fsS http://127.0.0.1:9001/readyz
-{ quorate status cell/cert.pem || true; } | grep revoked
+{ quorate cert status cell/cert.pem || true; } | grep revoked
 
 # Removing the package stops every unit cleanly, and keeps the keys and the data.
 dpkg --remove quorate

@@ -40,7 +40,7 @@ new_ca() {
 	quorate slice anchor $SIGNER --plmn $PLMN $1-ca.pem $1-root.pem
 }
 
-register() { quorate ca register $ADMINS --key $1-ca.key --namespace plmn:00100$N $1-ca.pem; }
+register() { quorate org ca register $ADMINS --key $1-ca.key --namespace plmn:00100$N $1-ca.pem; }
 
 # sepp NAME CA NUMBER issues a SEPP certificate for the PLMN with that number. NAME.chain has its issuer too.
 sepp() {
@@ -51,7 +51,7 @@ sepp() {
 	cat $1.pem $2-ca.pem >$1.chain
 }
 
-publish() { quorate submit --profile nf --ca $2-ca.pem --signer $1.key $1.pem; }
+publish() { quorate cert submit --profile nf --ca $2-ca.pem --signer $1.key $1.pem; }
 
 # link OPERATOR SLICE FLAG... has an operator offer a link to operator two, which accepts it. It prints the link's id.
 link() {

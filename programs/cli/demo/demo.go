@@ -1,3 +1,4 @@
+// Package demo holds the commands "demo" and "up", which try Quorate on one machine.
 package demo
 
 import (
@@ -30,7 +31,7 @@ import (
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/operate"
+	"github.com/quorate-pki/quorate/programs/cli/channel"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -39,12 +40,13 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-func newDemo() *cobra.Command {
+// New returns the command "demo".
+func New() *cobra.Command {
 	var devices, members int
 	var keep string
 	cmd := &cobra.Command{
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
-		Short: "Run through the main features, from bootstrapping a consortium to revoking a device",
+		Short: "Run through the main features on a temporary consortium",
 		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline and by OCSP.
 Enrol one device at an operator's CA, and one whose vendor is not in the consortium. Sign a subscriber in to an app, and revoke
 the first device. Then continue without one member, wipe and recover that member, and check every directory.
@@ -59,7 +61,7 @@ The demo needs nothing but this binary.`,
 		if devices < 2 || devices > 1_000_000 {
 			return input.Usage(fmt.Errorf("--devices %d is out of range: use 2 to 1,000,000", devices))
 		}
-		if err := operate.CheckMembers(cmd, members); err != nil {
+		if err := channel.CheckMembers(cmd, members); err != nil {
 			return err
 		}
 		if keep != "" && bootstrap.RemoveIfEmpty(keep) != nil {

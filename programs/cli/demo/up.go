@@ -12,14 +12,15 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/operate"
+	"github.com/quorate-pki/quorate/programs/cli/channel"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/devnet/platform"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
-func newUp() *cobra.Command {
+// NewUp returns the command "up".
+func NewUp() *cobra.Command {
 	var dir, listen, genesis string
 	var members int
 	var noServices, monitor bool
@@ -44,7 +45,7 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			if err := operate.CheckMembers(cmd, members); err != nil {
+			if err := channel.CheckMembers(cmd, members); err != nil {
 				return err
 			}
 			if _, _, err := devnet.PortsFrom(listen); err != nil {

@@ -1,4 +1,4 @@
-// Package device holds the commands that publish certificates and manage devices.
+// Package device holds the command "device", which generates devices and manages their lifecycle.
 package device
 
 import (
@@ -16,15 +16,14 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-// Group returns the commands that publish certificates and manage devices.
-func Group() cli.Group {
-	return cli.Group{Title: "Devices and certificates:", Commands: append([]*cobra.Command{newDevice(), newSubmit()}, newChanges(false)...)}
-}
-
-func newDevice() *cobra.Command {
-	return cli.Noun("device", "Generate devices and manage their lifecycle", append(
-		[]*cobra.Command{newDeviceNew(), newList(), newTransfer(), newAccept(), newActivate(), newProve(), newReturn(), newRetire(), newRekey()},
-		newChanges(true)...)...)
+// New returns the command "device".
+func New() *cobra.Command {
+	cmd := cli.Noun("device", "Generate devices and manage their lifecycle",
+		newDeviceNew(), newList(), newTransfer(), newAccept(), newActivate(), newProve(), newReturn(), newRetire(),
+		newRekey())
+	cmd.Long = `Generate devices and manage their lifecycle. To check, suspend or revoke a device, give its name
+ORG/SERIAL to a command of "quorate cert".`
+	return cmd
 }
 
 // deviceNew holds the flags of "device new".

@@ -36,7 +36,7 @@ func newList() *cobra.Command {
 		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters.
 
 The list is reported by the node and is not verified. It comes from the index of the node's web console, which can be
-behind the log. Use "quorate status" to verify the status of a device.
+behind the log. Use "quorate cert status" to verify the status of a device.
 
 The command prints one page. If there are more, it prints the value of --before-index that selects the next page.`,
 		Example: `  quorate device list --vendor acme-cells --status revoked

@@ -72,7 +72,7 @@ func newActivate() *cobra.Command {
 valid only once, and only for that operator.
 
 If you cannot read the device's key, write a challenge with --challenge. Sign it on the device with quorate device prove
-or another tool, and pass the signature with --proof. To end an activation, run quorate revoke --scope custody.
+or another tool, and pass the signature with --proof. To end an activation, run quorate cert revoke --scope custody.
 
 With --independent, the device's operator certificates no longer end when its vendor revokes it or when its identity
 expires. See docs/guides/operator/independent.md.

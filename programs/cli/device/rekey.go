@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/cert"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -117,7 +118,7 @@ func (v *lifecycle) saveReceipt(ctx context.Context, it client.Item) (string, er
 // id.
 func readNext(path, issuer string) (*profile.Certificate, *ledger.Hash, error) {
 	if issuer != "" {
-		return readIssued(issuer, path)
+		return cert.ReadIssued(issuer, path)
 	}
 	der, err := input.ReadCertificate(path)
 	if err != nil {

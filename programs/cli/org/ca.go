@@ -22,7 +22,7 @@ import (
 
 func newCA() *cobra.Command {
 	return cli.Noun("ca", "Register and manage an organisation's own CAs",
-		newCARegister(), newCARetire(), newCARevoke(), newCAResponders(), newCAList())
+		newCARegister(), newCARetire(), newCARevoke(), newCAResponders(), newCAList(), newCRL())
 }
 
 // caForm holds the flags of "ca register" and "ca retire".
@@ -52,7 +52,7 @@ func newCARegister() *cobra.Command {
 		Long: `Register a CA certificate for the organisation whose admins sign. No vote is needed. The CA's key signs too, so that
 nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the certificate.
 
-With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate submit --ca" can
+With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate cert submit --ca" can
 publish them. Registering the same certificate again replaces its namespaces.
 
 A device's serial comes from the names in its certificate. If the CA's certificates share one subject or have none, as
@@ -60,11 +60,11 @@ Matter, Android and TPM certificates do, say with --device-id what tells them ap
 publications only.
 
 After the registration, nodes answer OCSP requests about the CA's certificates with "unauthorized" instead of
-"unknown", until you run "quorate ca responders". See docs/guides/gateway/ocsp.md.
+"unknown", until you run "quorate org ca responders". See docs/guides/gateway/ocsp.md.
 
 If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it again with
 --proof. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key --signer admin-2.key ca.pem",
+		Example: "  quorate org ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key --signer admin-2.key ca.pem",
 	})
 	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
 		"a namespace in which the CA endorses certificates, as VALUE, TYPE:VALUE or an id; may be repeated")
@@ -82,8 +82,8 @@ func newCARetire() *cobra.Command {
 		Long: `Remove all namespaces from a CA's registration, so that it endorses no new certificates. Its published certificates stay
 valid, and nodes still answer OCSP requests about them. To undo this, register the CA again with namespaces.
 
-If the CA's key is lost or stolen, use "quorate ca revoke" instead. That command does not need the key.`,
-		Example: "  quorate ca retire --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
+If the CA's key is lost or stolen, use "quorate org ca revoke" instead. That command does not need the key.`,
+		Example: "  quorate org ca retire --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
 	}), "The CA in ARGS will endorse no new certificates.")
 }
 
@@ -96,11 +96,11 @@ or the id of the key. All registered certificates of that key are affected. This
 be registered again. The organisation's admins sign, or the governance keys of a quorum of members.
 
 Certificates that the CA issued but nobody published now need the admins' signatures; see
-"quorate submit --countersigner".
+"quorate cert submit --countersigner".
 
-Keep running "quorate ca responders" with the CA's key until its last certificate has expired. Otherwise nodes answer
+Keep running "quorate org ca responders" with the CA's key until its last certificate has expired. Otherwise nodes answer
 OCSP requests with "unauthorized", and some clients then accept a revoked certificate.`,
-		Example: "  quorate ca revoke --from-index 120 --signer admin-1.key --signer admin-2.key ca.pem",
+		Example: "  quorate org ca revoke --from-index 120 --signer admin-1.key --signer admin-2.key ca.pem",
 	}, ledger.ScopeCA, registeredTarget(input.CANamed))
 }
 

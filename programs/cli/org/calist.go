@@ -6,20 +6,21 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 func newCAList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list [--org NAME]",
 		Short: "List registered CAs and the namespaces in which they endorse certificates",
-		Long: `List the registered CA certificates. KEY is the id that "quorate ca revoke" takes. A CA without namespaces, an expired CA
+		Long: `List the registered CA certificates. KEY is the id that "quorate org ca revoke" takes. A CA without namespaces, an expired CA
 and a revoked CA endorse no new certificates on their own.
 
 Registrations and revocations are verified against the log. The completeness of the list is reported by the node and is
 not verified.`,
-		Example: "  quorate ca list --org op-one",
+		Example: "  quorate org ca list --org op-one",
 	}, []string{"KEY", "ORGANISATION", "STATUS", "NAMESPACES", "EXPIRES", "LOG INDEX", "NOTES"}, listCAs)
 }
 
@@ -31,7 +32,7 @@ type listedCA struct {
 	OwnerName      string      `json:"owner_name"`
 	Status         string      `json:"status"` // active, expired or revoked
 	NamespaceNames []string    `json:"namespace_names"`
-	DeviceID       string      `json:"device_id"` // as in ca register --device-id
+	DeviceID       string      `json:"device_id"` // as in org ca register --device-id
 	SerialPrefix   string      `json:"serial_prefix,omitempty"`
 	Expires        time.Time   `json:"expires"`
 	LogIndex       uint64      `json:"log_index"`

@@ -59,7 +59,7 @@ prints one line for each round.
 
 If the command cannot open the CA's key, --export writes each member's public key to DIR/MEMBER.pub. Have the CA issue a
 certificate for each key, and send these to the nodes with --install. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate ca responders --key ca.key --interval 24h ca.pem",
+		Example: "  quorate org ca responders --key ca.key --interval 24h ca.pem",
 		Args:    cobra.ExactArgs(1),
 	}
 	d.Flags(cmd)

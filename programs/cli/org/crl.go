@@ -25,7 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// crlCommand holds the flags of "quorate crl".
+// crlCommand holds the flags of "quorate org ca crl".
 type crlCommand struct {
 	cli.Remote
 	key, out, state  string
@@ -45,7 +45,7 @@ the log entries that are new since the last run.
 
 The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
 writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.`,
-		Example: "  quorate crl --key ca.key --out ca.crl ca.pem",
+		Example: "  quorate org ca crl --key ca.key --out ca.crl ca.pem",
 		Args:    cobra.ExactArgs(1),
 	}
 	c.Flags(cmd)
@@ -86,7 +86,7 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 		return err
 	}
 	if _, err := nodes.EndorsingCA(ctx, ledger.Sum(issuer.Raw)); errors.Is(err, ledger.ErrNotFound) {
-		return reason.New(reason.CANotUsable, "%s is not registered; run quorate ca register first", file)
+		return reason.New(reason.CANotUsable, "%s is not registered; run quorate org ca register first", file)
 	} else if err != nil {
 		return err
 	}

@@ -1,86 +1,186 @@
 package org
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"strings"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 )
 
 func newKey() *cobra.Command {
-	return cli.Noun("key", "Generate keys and print public keys",
-		newKeyNew(), newKeyAdd(), newKeyPublic())
+	cmd := cli.Noun("key", "Register, list, update and revoke line keys and service keys",
+		newKeyRegister(), newKeyList(), newServiceKeyUpdate(), newKeyRevoke())
+	cmd.Long = `An organisation's admins register and revoke two kinds of key without a vote.
+
+A line key is a factory's signing key. It publishes certificates for its organisation, within the namespaces, profiles,
+serial ranges, quotas and dates that it was registered with.
+
+A service key lets an online service act for its organisation, so that the admin keys can stay offline. It has some of
+these rights:
+
+  upload    upload a batch that a line key signed
+  accept    accept the transfer of a device, or import one from the main channel
+  activate  activate a device that the organisation holds
+  issue     publish operator certificates, and revoke those that it published
+  call      submit and cosign calls of the contracts that the admins name for it
+  appoint   appoint bare keys to roles in those contracts, and withdraw bare keys in any contract
+  read      read a private channel`
+	return cmd
 }
 
-func newKeyNew() *cobra.Command {
-	var kind, token string
+// keyForm holds the flags of "org key register".
+type keyForm struct {
+	kind, owner        string
+	day, total         uint64
+	notBefore, expires time.Time
+
+	namespaces, profiles, ranges []string // of a line key
+	publishOnly                  bool     // of a line key
+	rights, calls                []string // of a service key
+}
+
+// A keyKind describes a value of --kind.
+type keyKind struct {
+	day, total uint64   // the default quotas
+	refused    []string // the flags of the other kind
+	// grant adds the rights to a registration.
+	grant func(s *signing.Session, key *ledger.LineKey, warnings io.Writer) error
+}
+
+const keyRegisterHelp = `Register a line key or a service key. KEY is its private key, as a file or a KMS URI. The key
+signs its own registration and never leaves this machine. As many admins must sign as the organisation requires. The
+organisation's own quotas apply as well as the key's.
+
+Give a line key a namespace for every kind of name in its certificates. For example, a small-cell certificate has a
+serial and a DNS name. The command warns if a profile needs a kind of namespace that is missing.
+
+A service key gets only what --right and --call name, and --call implies the right call. Without both flags, it becomes
+a main service key, such as the next key of "quorate serve". It then gets all rights that suit the organisation's roles,
+the standard contracts for those roles, and the role "identity" in the identity contracts.
+
+A date in --not-before or --expires means 00:00 UTC on that day.`
+
+func newKeyRegister() *cobra.Command {
+	var f keyForm
 	cmd := &cobra.Command{
-		Use:   "new [--key-type p256] NAME",
-		Short: "Generate a key pair",
-		Long: `Generate a key, and write it to NAME.key (PKCS #8 PEM, mode 0600) and NAME.pub (SubjectPublicKeyInfo PEM). Keep NAME.key
-secret. Proposals and registrations contain only the public key. The command creates missing directories and never
-overwrites a file.`,
-		Example: "  quorate key new new-cells/admin-1",
-		Args:    cobra.ExactArgs(1),
+		Use: "register --org NAME (--namespace TYPE:VALUE... | --kind service [--right RIGHT]... " +
+			"[--call CONTRACT]...) (--signer ADMIN... | --offer FILE) KEY",
+		Short: "Register a line key or a service key",
+		Long:  keyRegisterHelp,
+		Example: `  quorate org key register --org acme-cells --namespace serial:ACME- \
+    --namespace dns:acme-cells.example --range ACME-:1-500000 --signer admin-1.key --signer admin-2.key line-7.key
+  quorate org key register --kind service --org op-one --right activate,issue --signer admin-1.key service-2.key
+  quorate org key register --kind service --org op-one --call home:join,quarantine --signer admin-1.key bridge.key`,
+		Args: cobra.ExactArgs(1),
 	}
-	cmd.Flags().StringVar(&kind, "key-type", "p256", input.KeyKindHelp()+"; a line key cannot be RSA, and only devices have SM2 keys")
-	cli.TokenFlag(cmd, &token)
-	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (cli.GeneratedKey, error) {
-		k, err := input.Named("key type", kind, input.KeyKinds())
-		if err != nil {
-			return cli.GeneratedKey{}, err
-		}
-		keys, err := cli.GenerateKeys(token, cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k})
-		if err != nil {
-			return cli.GeneratedKey{}, err
-		}
-		return keys[0], nil
-	}, showKey)
-}
+	x := cli.Require(cmd, "org").Flags()
+	x.StringVar(&f.kind, "kind", "line", "the kind of key: line or service")
+	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id")
+	x.Uint64Var(&f.day, "quota-day", 0,
+		"maximum number of certificates per UTC day (default: 10,000, or 1,000,000 for a service key)")
+	x.Uint64Var(&f.total, "quota-total", 0,
+		"maximum number of certificates in total (default: 1,000,000, or 100,000,000 for a service key)")
+	cli.TimeFlag(cmd, &f.notBefore, "not-before", "when the key becomes valid (default: now)")
+	cli.TimeFlag(cmd, &f.expires, "expires", "when the key stops being valid (default: never)")
 
-func showKey(w io.Writer, k cli.GeneratedKey) error {
-	cli.PrintLine(w, "%s  %s  key id %s", k.Private, k.Public, k.ID)
-	return nil
-}
+	x.StringArrayVar(&f.namespaces, "namespace", nil,
+		"a namespace that a line key publishes in, as TYPE:VALUE or an id; give 1 to 16")
+	x.StringSliceVar(&f.profiles, "profile", []string{"small-cell"},
+		"a certificate profile that a line key publishes; may be repeated")
+	x.StringArrayVar(&f.ranges, "range", nil,
+		"a line key's range of serials, as PREFIX:LOW-HIGH; may be repeated (default: all in the namespaces)")
+	x.BoolVar(&f.publishOnly, "publish-only", false,
+		"do not let a line key suspend the certificates that it published recently")
 
-func newKeyAdd() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "add NAME URI",
-		Short: "Refer to a key in a hardware module or an SSH agent",
-		Long: `Write NAME.key, which holds only the URI of an existing key, and NAME.pub. Every command and setting that takes a key file
-accepts NAME.key. The URI starts with pkcs11:, or with ssh-agent: and a fingerprint from "ssh-add -l".`,
-		Example: "  quorate key add keys/cosigning 'ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent'",
-		Args:    cobra.ExactArgs(2),
-	}
-	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (cli.GeneratedKey, error) {
-		keys, err := cli.GenerateKeys("", cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), URI: cmp.Or(a[1], `""`)})
-		if err != nil {
-			return cli.GeneratedKey{}, err
-		}
-		return keys[0], nil
-	}, showKey)
-}
-
-func newKeyPublic() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "public FILE",
-		Short:   "Print the public key of a private key, as PEM",
-		Long:    "Print the public key of a private key, as PEM. The key id, which quorate gov show also prints, goes to standard error.",
-		Example: "  quorate key public admin-1.key",
-		Args:    cobra.ExactArgs(1),
-	}
-	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (map[string]string, error) {
-		_, spki, err := input.ReadSigner(a[0])
-		return map[string]string{"key_id": fmt.Sprintf("%x", ledger.Sum(spki)), "pem": string(input.EncodePublic(spki))}, err
-	}, func(w io.Writer, key map[string]string) error {
-		cli.PrintLine(cmd.ErrOrStderr(), "key id %s", key["key_id"])
-		_, err := io.WriteString(w, key["pem"])
-		return err
+	x.StringSliceVar(&f.rights, "right", nil,
+		"a service key's right: upload, accept, activate, issue, call, appoint or read; may be repeated")
+	x.StringArrayVar(&f.calls, "call", nil, callHelp)
+	return signing.Command(cmd, new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
+		return f.run(cmd, s, args[0])
 	})
+}
+
+func (f *keyForm) run(cmd *cobra.Command, s *signing.Session, path string) (*cli.Summary, error) {
+	kind, err := input.Named("kind", f.kind, map[string]keyKind{
+		"line":    {10_000, 1_000_000, []string{"right", "call"}, f.grantLine},
+		"service": {1_000_000, 100_000_000, []string{"namespace", "profile", "range", "publish-only"}, f.grantService},
+	})
+	if err != nil {
+		return nil, err
+	}
+	given := cmd.Flags().Changed
+	if i := slices.IndexFunc(kind.refused, given); i >= 0 {
+		return nil, input.Usage(fmt.Errorf("--%s does not apply to a %s key; see --kind", kind.refused[i], f.kind))
+	}
+	if !given("quota-day") {
+		f.day = kind.day
+	}
+	if !given("quota-total") {
+		f.total = kind.total
+	}
+	key, err := f.begin(s)
+	if err != nil {
+		return nil, err
+	}
+	if err := kind.grant(s, key, cmd.ErrOrStderr()); err != nil {
+		return nil, err
+	}
+	return registerKey(s, f.kind+" key", key, path)
+}
+
+// begin returns a registration with the owner, the quotas and the dates filled in.
+func (f *keyForm) begin(s *signing.Session) (*ledger.LineKey, error) {
+	owner, err := s.Organisation(f.owner)
+	if err != nil {
+		return nil, err
+	}
+	l := &ledger.LineKey{Owner: owner.ID, QuotaDay: f.day, QuotaTotal: f.total}
+	if !f.notBefore.IsZero() {
+		l.NotBefore = ledger.MillisOf(f.notBefore)
+	}
+	if !f.expires.IsZero() {
+		l.Expires = ledger.MillisOf(f.expires)
+	}
+	return l, nil
+}
+
+// registerKey adds the key in a file and its proof of possession to a registration, and submits it.
+func registerKey(s *signing.Session, kind string, l *ledger.LineKey, path string) (*cli.Summary, error) {
+	key, spki, err := input.ReadSigner(path)
+	if err != nil {
+		return nil, err
+	}
+	l.SPKI, l.Alg = spki, key.Alg()
+	if l.Possession, err = key.SignCOSE(ledger.PossessionMessage(l.Owner, spki)); err != nil {
+		return nil, input.Usage(err)
+	}
+	index, err := s.Operate(ledger.OpLineKey, l, l.Owner)
+	if err != nil {
+		return nil, err
+	}
+	x := wire.DescribeLineKey(l)
+	return cli.Summarise(map[string]any{"log_index": index, "line_key": x}, "registered  %s %s at log index %d", kind, x.ID, index), nil
+}
+
+func newKeyRevoke() *cobra.Command {
+	return revokeCommand(&cobra.Command{
+		Use:   "revoke [--from-index INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) KEY",
+		Short: "Disable a line key or a service key, and revoke what it published",
+		Long: `Disable a line key or a service key, and revoke every certificate that it published at log index
+--from-index or later. KEY is its id or its public key file. This cannot be undone. The organisation's admins sign, or
+the governance keys of a quorum of members.
+
+To replace a key that was not stolen and keep its certificates, pass an index beyond the end of the log. A revoked line
+key still publishes what the admins countersign; see "quorate cert submit --countersigner".`,
+		Example: `  quorate key public line.key > line.pub
+  quorate org key revoke --from-index 120 --signer admin-1.key --signer admin-2.key line.pub`,
+	}, ledger.ScopeLineKey, registeredTarget(input.KeyNamed))
 }

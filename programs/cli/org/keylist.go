@@ -15,32 +15,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
-func newLineList() *cobra.Command {
+func newKeyList() *cobra.Command {
+	headers := []string{"KEY", "ORGANISATION", "STATUS", "RIGHTS", "NAMESPACES", "PROFILES", "TODAY", "TOTAL", "NOTES"}
 	return listCommand(&cobra.Command{
 		Use:   "list [--org NAME]",
-		Short: "List line keys with their limits and the quota that they have used",
-		Long: `List line keys. TODAY and TOTAL show the certificates that a key has published and its quota, as USED/QUOTA. The daily
-count restarts at 00:00 UTC. NOTES shows further limits, and the organisation's quota where that is lower.
+		Short: "List line keys and service keys with their rights and quotas",
+		Long: `List line keys, which have the right publish, and service keys. TODAY and TOTAL show the certificates
+that a key has published and its quota, as USED/QUOTA. The daily count restarts at 00:00 UTC. NOTES shows further
+limits, and what a service key may call. "quorate contract roles" lists its roles.
 
-A key is "revoked" if it or its organisation was bulk-revoked. It then publishes only what the admins countersign.
-
-Registrations and revocations are verified against the log. The used quota and the completeness of the list are
-reported by the node and are not verified.`,
-		Example: "  quorate line list --org acme-cells",
-	}, []string{"KEY", "ORGANISATION", "STATUS", "NAMESPACES", "PROFILES", "TODAY", "TOTAL", "NOTES"}, listLineKeys)
-}
-
-func newServiceKeyList() *cobra.Command {
-	return listCommand(&cobra.Command{
-		Use:   "list [--org NAME]",
-		Short: "List service keys with their rights, quotas and dates",
-		Long: `List service keys. TODAY and TOTAL show the certificates that a key has issued and its quota, as USED/QUOTA. NOTES
-shows what the key may call. "quorate contract roles" lists its roles.
+A key is "revoked" if it or its organisation was bulk-revoked.
 
 Registrations and revocations are verified against the log. The used quota, what a key may call and the completeness of
 the list are reported by the node and are not verified.`,
-		Example: "  quorate service-key list --org op-one",
-	}, []string{"KEY", "ORGANISATION", "STATUS", "RIGHTS", "TODAY", "TOTAL", "NOTES"}, listServiceKeys)
+		Example: "  quorate org key list --org acme-cells",
+	}, headers, listKeys)
 }
 
 // A listedKey is a line key or a service key.
@@ -79,7 +68,7 @@ func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
 	return x, nil
 }
 
-func listLineKeys(l *selection) (rows []row, _ error) {
+func listKeys(l *selection) (rows []row, _ error) {
 	namespaces, err := l.Client.Namespaces(l.Ctx)
 	if err != nil {
 		return nil, err
@@ -89,7 +78,7 @@ func listLineKeys(l *selection) (rows []row, _ error) {
 		return nil, err
 	}
 	for _, k := range keys {
-		if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 || !l.includes(k.Owner) {
+		if !l.includes(k.Owner) {
 			continue
 		}
 		x, err := l.describeKey(&k)
@@ -97,51 +86,52 @@ func listLineKeys(l *selection) (rows []row, _ error) {
 			return nil, err
 		}
 		x.NamespaceNames = namespaceNames(k.Line.Namespaces, namespaces)
-		var notes []string
-		if limits := LineLimits(x.LineKey); limits != "" {
-			notes = append(notes, "only "+limits)
+		notes := l.keyNotes(&k, x)
+		if k.Line.IsService() {
+			calls, err := l.readCalls(&k, x)
+			if err != nil {
+				return nil, err
+			}
+			if len(calls) > 0 {
+				notes = append(notes, "may call "+strings.Join(calls, " "))
+			}
 		}
-		if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
-			notes = append(notes, fmt.Sprintf("organisation limit: %d per day, %d in total", o.QuotaDay, o.QuotaTotal))
-		}
-		if x.Revocation != nil {
-			notes = append(append(notes, x.Revocation.notes()...), countersignNote)
-		}
-		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), input.ProfileNames(x.Profiles), x.today(), x.total(),
+		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","),
+			strings.Join(x.NamespaceNames, ","), input.ProfileNames(x.Profiles), x.today(), x.total(),
 			strings.Join(notes, "; ")))
 	}
 	return rows, nil
 }
 
-func listServiceKeys(l *selection) (rows []row, _ error) {
-	keys, err := l.Client.LineKeys(l.Ctx)
+// keyNotes describes the limits and the revocation of a key.
+func (l *selection) keyNotes(k *client.LineKey, x *listedKey) (notes []string) {
+	if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 {
+		return append(validity(x.LineKey), x.Revocation.notes()...)
+	}
+	if limits := LineLimits(x.LineKey); limits != "" {
+		notes = append(notes, "only "+limits)
+	}
+	if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
+		notes = append(notes, fmt.Sprintf("organisation limit: %d per day, %d in total", o.QuotaDay, o.QuotaTotal))
+	}
+	if x.Revocation != nil {
+		notes = append(append(notes, x.Revocation.notes()...), countersignNote)
+	}
+	return notes
+}
+
+// readCalls stores in x what a service key may call now, and also returns that as text.
+func (l *selection) readCalls(k *client.LineKey, x *listedKey) ([]string, error) {
+	rights, err := l.Client.CallRights(l.Ctx, k.ID)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
 	}
-	for _, k := range keys {
-		if !k.Line.IsService() || !l.includes(k.Owner) {
-			continue
-		}
-		x, err := l.describeKey(&k)
-		if err != nil {
-			return nil, err
-		}
-		rights, err := l.Client.CallRights(l.Ctx, k.ID)
-		if err != nil {
-			return nil, fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
-		}
-		x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
-		var calls []string
-		for _, r := range rights {
-			x.Calls, calls = append(x.Calls, wire.CallRight(r)), append(calls, r.String())
-		}
-		notes := append(validity(x.LineKey), x.Revocation.notes()...)
-		if len(calls) > 0 {
-			notes = append(notes, "may call "+strings.Join(calls, " "))
-		}
-		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","), x.today(), x.total(), strings.Join(notes, "; ")))
+	x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
+	var calls []string
+	for _, r := range rights {
+		x.Calls, calls = append(x.Calls, wire.CallRight(r)), append(calls, r.String())
 	}
-	return rows, nil
+	return calls, nil
 }
 
 // LineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if

@@ -9,23 +9,15 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-func newNamespace() *cobra.Command {
-	cmd := cli.Noun("namespace", "List namespaces", newNamespaceList())
-	cmd.Long = `A namespace is a set of serials, DNS names or other names that belongs to one organisation. The members assign namespaces
-by vote; see "quorate gov propose".`
-	return cmd
-}
-
-func newNamespaceList() *cobra.Command {
+func newNamespaces() *cobra.Command {
 	return listCommand(&cobra.Command{
-		Use:   "list [--org NAME]",
+		Use:   "namespaces [--org NAME]",
 		Short: "List the active namespaces and their owners",
 		Long: `List the active namespaces. Registrations are verified against the log. A later change of owner, whether a namespace is
 still active, and the completeness of the list are reported by the node and are not verified. --json includes the ids.`,
-		Example: "  quorate namespace list",
+		Example: "  quorate org namespaces",
 	}, []string{"NAMESPACE", "OWNER", "NOTES"}, listNamespaces)
 }
 

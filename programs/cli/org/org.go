@@ -1,4 +1,4 @@
-// Package org holds the commands that manage an organisation's keys, CAs and namespaces.
+// Package org holds the command "org", which lists organisations and manages an organisation's admins, keys and CAs.
 package org
 
 import (
@@ -21,14 +21,10 @@ import (
 	"github.com/quorate-pki/quorate/programs/offer"
 )
 
-// Group returns the commands that manage an organisation's keys, CAs and namespaces.
-func Group() cli.Group {
-	return cli.Group{Title: "Organisations:", Commands: []*cobra.Command{newKey(), signing.NewSign(), newLine(), newServiceKey(), newCA(), newCRL(), newOrg(), newNamespace()}}
-}
-
-func newOrg() *cobra.Command {
-	cmd := cli.Noun("org", "List organisations and manage your own",
-		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke())
+// New returns the command "org".
+func New() *cobra.Command {
+	cmd := cli.Noun("org", "List organisations, and manage your own keys and CAs",
+		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke(), newNamespaces(), newKey(), newCA())
 	cmd.Long = `The members admit and change organisations by vote; see "quorate gov propose". An organisation's admins change its admin
 keys without a vote. If the keys are lost, the members can replace them.`
 	return cmd

@@ -34,6 +34,9 @@ func (m *MainChannel) Flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&m.genesis, "main", "", "genesis block of the main channel")
 }
 
+// Given reports whether --main is on the command line.
+func (m *MainChannel) Given() bool { return m.Cmd.Flags().Changed("main") }
+
 // online reports whether a node is to be asked for the current members. The environment counts only if it has both a
 // node and a policy, because the command also works with neither.
 func (m *MainChannel) online() bool {

@@ -37,7 +37,7 @@ func NewSign() *cobra.Command {
 --signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A signature cannot be
 withdrawn. The command recognises five kinds of file.
 
-An offer comes from --offer or quorate recover plan. The signature is added to the file. Once every key has signed,
+An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has signed,
 anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the earlier
 signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an operation, or
 if a device has replaced the key that the offer revokes.
@@ -45,10 +45,10 @@ if a device has replaced the key that the offer revokes.
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
 Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
 
-A member set comes from quorate member change. Only a member that is new or has new keys signs it, with the governance
+A member set comes from quorate gov member change. Only a member that is new or has new keys signs it, with the governance
 key that it has in the new set, and with --keys. The other members sign by voting.
 
-A consortium's draft comes from quorate bootstrap draft. Each member signs with its governance key, compares the id with
+A consortium's draft comes from quorate channel draft. Each member signs with its governance key, compares the id with
 the other members over a separate channel, such as the telephone, and returns the --out file to the author.
 
 A channel's draft comes from quorate channel draft, and also needs --main. If the main channel's members have changed,

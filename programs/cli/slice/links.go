@@ -23,7 +23,7 @@ func newAnchor() *cobra.Command {
 		Use:   "anchor --signer KEY --plmn PLMN [--withdraw] CACERT [ROOT]",
 		Short: "Make a CA a trust anchor of a PLMN, or withdraw it",
 		Long: `Make the CA that issues this operator's SEPP certificates a trust anchor of its PLMN. The admins must have
-registered that CA for the PLMN with "quorate ca register". A PLMN can have several anchors during a rollover.
+registered that CA for the PLMN with "quorate org ca register". A PLMN can have several anchors during a rollover.
 
 Add the certificates above the CA if partners use "quorate slice sync", because nginx and HAProxy need the root.`,
 		Example: "  quorate slice anchor --signer service.key --plmn 001-01 issuing.pem root.pem",

@@ -93,7 +93,7 @@ func (s *Set) issuer(ctx context.Context, id string) (*State, *Issuer, IssuerInf
 	}
 	i := state.Issuer(id)
 	if i == nil {
-		return nil, nil, IssuerInfo{}, reason.New(reason.NotFound, "there is no issuer %.64q; see quorate serve issuer list", id)
+		return nil, nil, IssuerInfo{}, reason.New(reason.NotFound, "there is no issuer %.64q; see quorate authority issuer list", id)
 	}
 	info, err := s.describe(ctx, state, i)
 	return state, i, info, err
@@ -102,7 +102,7 @@ func (s *Set) issuer(ctx context.Context, id string) (*State, *Issuer, IssuerInf
 // changed takes the results of a statement that changes an issuer, and describes that issuer.
 func (s *Set) changed(ctx context.Context, id string, changed bool, err error) (IssuerInfo, error) {
 	if err == nil && !changed {
-		err = reason.New(reason.IssuerInUse, "another admin has just changed the issuers; see quorate serve issuer list")
+		err = reason.New(reason.IssuerInUse, "another admin has just changed the issuers; see quorate authority issuer list")
 	}
 	if err != nil {
 		return IssuerInfo{}, err
@@ -178,7 +178,7 @@ func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, err
 	for _, id := range before {
 		if !slices.Contains(after, id) && !in.Force {
 			return info, reason.New(reason.IssuerNotReady, "clients that trust only the root %s could not verify the service "+
-				"any more; install a cross-certificate with quorate serve root install, or use --force", id)
+				"any more; install a cross-certificate with quorate authority root install, or use --force", id)
 		}
 	}
 	admin.Target(ctx, "issuer:"+i.ID, fmt.Sprint("force=", in.Force))

@@ -310,5 +310,5 @@ type noKey struct{ public crypto.PublicKey }
 func (k noKey) Public() crypto.PublicKey { return k.public }
 
 func (noKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
-	return nil, reason.New(reason.CANotUsable, "this instance has no issuer that can sign; see quorate serve issuer list")
+	return nil, reason.New(reason.CANotUsable, "this instance has no issuer that can sign; see quorate authority issuer list")
 }

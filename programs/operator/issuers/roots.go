@@ -166,7 +166,7 @@ func (s *Set) retireRoot(ctx context.Context, in IssuerChange) (page admin.Page[
 	}
 	r := state.Root(in.ID)
 	if r == nil {
-		return page, reason.New(reason.NotFound, "there is no root %.64q; see quorate serve root list", in.ID)
+		return page, reason.New(reason.NotFound, "there is no root %.64q; see quorate authority root list", in.ID)
 	}
 	admin.Target(ctx, "root:"+r.ID)
 	if i := find(state.Issuers, func(i *Issuer) bool { return !i.retired && i.rootID() == r.ID }); i != nil {

@@ -36,7 +36,7 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    spec: {{- include "quorate.pod" (merge (dict "command" .Values.task "job" true) $node) | nindent 6 }}
+    spec: {{- include "quorate.pod" (merge (dict "command" (printf "node, %s" .Values.task) "job" true) $node) | nindent 6 }}
 {{- else }}
 {{- fail (printf "task is %q; it must be init, recover or empty" .Values.task) }}
 {{- end }}

@@ -27,23 +27,23 @@ enrol() {
 	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1/op.key"
 	await openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -cert "$1/cert.pem" -key "$1/key.pem" -extracerts "$1/cert.pem" \
 		-newkey "$1/op.key" -subject /CN=anything -trusted service/root.pem -certout "$1/op.pem"
-	says good quorate status "$1/op.pem"
+	says good quorate cert status "$1/op.pem"
 }
 
 # lose_all plans and applies the recovery from the auditor's copy.
 lose_all() {
 	lose a b c d
-	quorate recover plan "$(config a)" --source copy "${QUORUM[@]}" main.plan
+	quorate node continue plan "$(config a)" --source copy "${QUORUM[@]}" main.plan
 	approve main.plan a b c
-	for m in a b c d; do quorate recover execute "$(config $m)" --source copy main.plan; done
+	for m in a b c d; do quorate node continue execute "$(config $m)" --source copy main.plan; done
 	start a b c d
 	ready a b c d
 }
 audit() { await quorate audit follow --dir copy --once; }
 
-quorate init --replica replica --listen "${ADDRESS[12]}"
+quorate node init --replica replica --listen "${ADDRESS[12]}"
 spawn replica quorate node --config replica/node.json
-replicated() { await says 'verdict: good' quorate status --node "http://${ADDRESS[12]}" "$1/cert.pem"; }
+replicated() { await says 'verdict: good' quorate cert status --node "http://${ADDRESS[12]}" "$1/cert.pem"; }
 
 gateway current 8
 gateway ahead 9
@@ -63,7 +63,7 @@ admits 8 next
 admits 9 next
 replicated next
 await says peer-revoked ask 8 stolen
-quorate verify --published-only --receipt kept/cert.pem.tlog-proof kept/cert.pem
+quorate cert verify --published-only --receipt kept/cert.pem.tlog-proof kept/cert.pem
 if grep 'until it is reset' ./*.log; then exit 1; fi
 
 # The second time, one gateway and the service have read entries that the auditor lacks.
@@ -73,15 +73,15 @@ enrol lost
 admits 9 lost
 replicated lost
 openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out www.key
-quorate serve credential add --service service/admin.json --allow www.op.example --json >credential.json
+quorate authority credential add --service service/admin.json --allow www.op.example --json >credential.json
 openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -ref "$(sed -n 's/.*"id": *"\([^"]*\)".*/\1/p' credential.json)" \
 	-secret "pass:$(sed -n 's/.*"secret": *"\([^"]*\)".*/\1/p' credential.json)" -newkey www.key -subject /CN=www.op.example -certout www.pem
-quorate serve certificate revoke --service service/admin.json "$(openssl x509 -in next/op.pem -noout -serial | cut -d= -f2)"
+quorate authority certificate revoke --service service/admin.json "$(openssl x509 -in next/op.pem -noout -serial | cut -d= -f2)"
 lose_all
 gateway current 8
 publish last
 admits 8 last
-refuses unknown quorate status lost/cert.pem
+refuses unknown quorate cert status lost/cert.pem
 await grep -q 'older copy.*delete .*ahead-state/view' ahead.log
 await grep -q 'older copy.*delete .*mirror' service.log
 says '^HTTP/1.1 403' ask 9 last
@@ -100,9 +100,9 @@ serves 10
 enrol after
 
 # The service repeats what the ledger lost, as far as the ledger still accepts it.
-await says good quorate status www.pem
-await refuses 'verdict: revoked' quorate status next/op.pem
-refuses unknown quorate status lost/op.pem
+await says good quorate cert status www.pem
+await refuses 'verdict: revoked' quorate cert status next/op.pem
+refuses unknown quorate cert status lost/op.pem
 
 audit
 await quorate audit follow --dir new-copy --once

@@ -16,10 +16,10 @@ for m in a b c d; do quorate channel join "$(config $m)" b2b/genesis.block; done
 both_ready() { ready "$@"; for m; do await curl -sf "${URL[$m]}/readyz/b2b"; done; }
 both_ready a b c d
 quorate key new b2b-line
-quorate line register --channel b2b --signer q/orgs/acme/admin-1.key --org acme --namespace serial:ACME- --namespace dns:acme.example b2b-line.key
+quorate org key register --channel b2b --signer q/orgs/acme/admin-1.key --org acme --namespace serial:ACME- --namespace dns:acme.example b2b-line.key
 
 # publish_both NAME publishes a new device on both channels.
-publish_both() { publish "$1"; quorate submit --channel b2b --signer b2b-line.key --out "$1/b2b" "$1/cert.pem"; }
+publish_both() { publish "$1"; quorate cert submit --channel b2b --signer b2b-line.key --out "$1/b2b" "$1/cert.pem"; }
 lose_both() { lose "$@"; for m; do rm -r "q/members/ca-$m/channels"; done; }
 
 publish_both first
@@ -28,7 +28,7 @@ refuses 'nothing was restored' quorate node restore "$(config d)" d.zip
 publish_both second
 lose_both d
 says 'restored channel b2b' quorate node restore "$(config d)" d.zip
-quorate fsck --deep "$(config d)"
+quorate node check --deep "$(config d)"
 start d
 both_ready d
 await test ! -e q/nodes/ca-d/orderer/rejoin -a ! -e q/members/ca-d/channels/b2b/data/orderer/rejoin
@@ -41,16 +41,16 @@ rm -r q/nodes/ca-[ab] q/members/ca-[ab]/channels
 lose_both c d
 for m in a b c d; do quorate node restore "$(config $m)" d.zip; done
 for channel in main b2b; do
-	quorate recover plan "$(config a)" --channel $channel --source b.zip "${QUORUM[@]}" $channel.plan
+	quorate node continue plan "$(config a)" --channel $channel --source b.zip "${QUORUM[@]}" $channel.plan
 	approve $channel.plan a b c
 done
-refuses 'bad-approval: the plan is for channel' quorate recover execute "$(config a)" --channel b2b --source b.zip main.plan
+refuses 'bad-approval: the plan is for channel' quorate node continue execute "$(config a)" --channel b2b --source b.zip main.plan
 for m in a b c d; do
-	for channel in main b2b; do quorate recover execute "$(config $m)" --channel $channel --source b.zip $channel.plan; done
+	for channel in main b2b; do quorate node continue execute "$(config $m)" --channel $channel --source b.zip $channel.plan; done
 done
 start a b c d
 both_ready a b c d
 publish_both fourth
-says good quorate status --channel b2b second/cert.pem
+says good quorate cert status --channel b2b second/cert.pem
 refuses 'a recovery plan is not submitted' quorate sign --submit main.plan
 clean

@@ -42,15 +42,15 @@ QUORUM=(--member ca-a --member ca-b --member ca-c)
 # publish NAME publishes a new device in the directory NAME.
 publish() {
 	quorate device new --org acme --serial "ACME-$1" --out "$1"
-	quorate submit --signer q/orgs/acme/line.key "$1/cert.pem"
+	quorate cert submit --signer q/orgs/acme/line.key "$1/cert.pem"
 }
-revoke() { quorate revoke --signer q/orgs/acme/admin-1.key "$1/cert.pem"; }
+revoke() { quorate cert revoke --signer q/orgs/acme/admin-1.key "$1/cert.pem"; }
 
 # clean stops the nodes, and checks that their directories are intact and hold no evidence of misbehaviour.
 clean() {
 	crash a b c d
 	for m in a b c d; do
-		quorate fsck --deep "$(config $m)"
+		quorate node check --deep "$(config $m)"
 		[ -z "$(find "q/nodes/ca-$m" -path '*/evidence/*')" ]
 	done
 }
@@ -67,7 +67,7 @@ cat >genesis.json <<END
   {"name": "op", "legal_name": "Op", "roles": ["operator"], "admins": 1, "admins_needed": 1, "profiles": ["server"],
    "quota_day": 100, "quota_total": 100, "dns_suffixes": ["op.example"]}]}
 END
-quorate bootstrap --dir q --genesis genesis.json
+quorate channel new --dir q --genesis genesis.json
 export QUORATE_POLICY=$PWD/q/policy QUORATE_NODE=${URL[a]},${URL[b]},${URL[c]},${URL[d]}
 start a b c d
 ready a b c d

@@ -5,41 +5,41 @@ says 'backed up channel main' quorate node backup "$(config a)" stale.zip
 publish second
 publish late
 revoke first
-await refuses 'verdict: revoked' quorate status --node "${URL[b]}" first/cert.pem
+await refuses 'verdict: revoked' quorate cert status --node "${URL[b]}" first/cert.pem
 lose c d
 
 # A survivor accepts a revocation as pending.
-spawn revocation quorate revoke --node "${URL[a]}" --signer q/orgs/acme/admin-1.key late/cert.pem
+spawn revocation quorate cert revoke --node "${URL[a]}" --signer q/orgs/acme/admin-1.key late/cert.pem
 await says '^[0-9a-f]{64}$' ls q/nodes/ca-a/pending
 crash revocation
 
 # The ordinary recovery of one member cannot succeed, and leaves a directory that the plan replaces.
-quorate recover "$(config c)"
-refuses 'stop this member.s node first' quorate recover plan "$(config a)" "${QUORUM[@]}" main.plan
+quorate node recover "$(config c)"
+refuses 'stop this member.s node first' quorate node continue plan "$(config a)" "${QUORUM[@]}" main.plan
 
 # A plan from a stale backup is refused by a member, or with a source, that knows more.
-quorate recover plan "$(config d)" --source stale.zip "${QUORUM[@]}" stale.plan
-refuses stale-copy quorate recover check "$(config d)" --source stale.zip --source "${URL[b]}" stale.plan
+quorate node continue plan "$(config d)" --source stale.zip "${QUORUM[@]}" stale.plan
+refuses stale-copy quorate node continue check "$(config d)" --source stale.zip --source "${URL[b]}" stale.plan
 crash a b
-refuses stale-copy quorate recover check "$(config b)" stale.plan
+refuses stale-copy quorate node continue check "$(config b)" stale.plan
 
 for m in a b; do quorate node backup "$(config $m)" $m.zip; done
 SOURCES=(--source a.zip --source b.zip --source stale.zip)
-refuses bad-approval quorate recover plan "$(config a)" --member ca-a --member ca-b main.plan
-quorate recover plan "$(config a)" "${SOURCES[@]}" "${QUORUM[@]}" main.plan
-says 'No source knows more' quorate recover check "$(config c)" "${SOURCES[@]}" main.plan
+refuses bad-approval quorate node continue plan "$(config a)" --member ca-a --member ca-b main.plan
+quorate node continue plan "$(config a)" "${SOURCES[@]}" "${QUORUM[@]}" main.plan
+says 'No source knows more' quorate node continue check "$(config c)" "${SOURCES[@]}" main.plan
 approve main.plan a b
-refuses '2 of 3 governance keys' quorate recover execute "$(config c)" "${SOURCES[@]}" main.plan
-says 'quorate recover execute' approve main.plan c
-for m in a b c d; do quorate recover execute "$(config $m)" "${SOURCES[@]}" main.plan; done
+refuses '2 of 3 governance keys' quorate node continue execute "$(config c)" "${SOURCES[@]}" main.plan
+says 'quorate node continue execute' approve main.plan c
+for m in a b c d; do quorate node continue execute "$(config $m)" "${SOURCES[@]}" main.plan; done
 start a b c d
 ready a b c d
 
 # The old trust policy verifies the old receipts and the new log.
 publish third
 await says 'cells.example/main/[456]' curl -sf "${URL[a]}/v1/main/checkpoint"
-for device in first second third; do quorate verify --published-only --receipt $device/cert.pem.tlog-proof $device/cert.pem; done
-says good quorate status second/cert.pem
-refuses revoked quorate status first/cert.pem
-await refuses 'verdict: revoked' quorate status late/cert.pem
+for device in first second third; do quorate cert verify --published-only --receipt $device/cert.pem.tlog-proof $device/cert.pem; done
+says good quorate cert status second/cert.pem
+refuses revoked quorate cert status first/cert.pem
+await refuses 'verdict: revoked' quorate cert status late/cert.pem
 clean

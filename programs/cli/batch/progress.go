@@ -1,0 +1,94 @@
+package batch
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+	"golang.org/x/term"
+)
+
+// How often progress is shown.
+const (
+	barInterval  = 200 * time.Millisecond
+	lineInterval = 2 * time.Second
+)
+
+// progress draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in bursts.
+type progress struct {
+	w     io.Writer
+	bar   *progressbar.ProgressBar // nil if w is not a terminal
+	total int                      // 0 if not known
+	begun time.Time
+
+	mu      sync.Mutex
+	done    int
+	timer   *time.Timer
+	stopped bool
+}
+
+func newProgress(w io.Writer, total int) *progress {
+	p, interval := &progress{w: w, total: total, begun: time.Now()}, lineInterval
+	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		if interval = barInterval; total == 0 {
+			total = -1 // a spinner
+		}
+		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(), progressbar.OptionShowIts(),
+			progressbar.OptionSetItsString("items"), progressbar.OptionSetPredictTime(true), progressbar.OptionSetWidth(20),
+			progressbar.OptionSetSpinnerChangeInterval(0), progressbar.OptionSetRenderBlankState(true))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.timer = time.AfterFunc(interval, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !p.stopped {
+			p.show()
+			p.timer.Reset(interval)
+		}
+	})
+	return p
+}
+
+func (p *progress) rate() float64 { return float64(p.done) / time.Since(p.begun).Seconds() }
+
+// step counts one item.
+func (p *progress) step() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.done++
+}
+
+func (p *progress) show() {
+	switch {
+	case p.bar != nil:
+		_ = p.bar.Set(p.done) // a bar that cannot be drawn does not stop the work
+	case p.done == 0:
+	case p.total == 0:
+		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.rate())
+	default:
+		left := time.Duration(float64(p.total-p.done) / p.rate() * float64(time.Second))
+		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n", p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
+	}
+}
+
+// interrupt removes the bar while do runs.
+func (p *progress) interrupt(do func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.bar != nil && !p.stopped {
+		_ = p.bar.Clear()
+	}
+	do()
+}
+
+// stop removes the bar for good. It may be called more than once.
+func (p *progress) stop() {
+	p.interrupt(func() {
+		p.stopped = true
+		p.timer.Stop()
+	})
+}

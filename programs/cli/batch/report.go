@@ -1,0 +1,181 @@
+package batch
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// maxShown is the number of refusals that are printed when a report file has them all.
+const maxShown = 20
+
+// A report shows the progress of a command, prints refusals and totals, and writes every result to a CSV file.
+type report struct {
+	cmd      *cobra.Command
+	path     string       // the value of --report
+	out      io.Writer    // receives text at once, and discards it with --json
+	last     []string     // the lines that follow the totals
+	result   *cli.Summary // replaces the totals
+	summary  summary
+	success  string // the result of an item that is not refused, such as "published"
+	file     *output
+	rows     *csv.Writer // nil without a file
+	progress *progress   // nil before start
+	counts   map[reason.Code]int
+	refused  int
+}
+
+// A summary is the JSON output of a command that has a report. The command sets the fields that describe its files.
+type summary struct {
+	Batch        string        `json:"batch,omitempty"` // the batch's id
+	Organisation string        `json:"organisation,omitempty"`
+	LineKey      string        `json:"line_key,omitempty"`
+	File         string        `json:"file,omitempty"` // the batch, receipts or offer file that was written
+	To           string        `json:"to,omitempty"`   // the recipient of an offer
+	Expires      time.Time     `json:"expires,omitzero"`
+	Missing      []string      `json:"missing,omitempty"`    // the ids of the keys that have yet to sign an offer
+	Shortfalls   []string      `json:"shortfalls,omitempty"` // the quotas that are too small
+	Repeated     int           `json:"repeated,omitempty"`   // certificates that the batch already had
+	Ignored      int           `json:"ignored,omitempty"`    // files that are not certificates
+	Contents     string        `json:"contents,omitempty"`   // the digest that an approval of a rework names
+	Rework       *batch.Review `json:"rework,omitempty"`
+
+	Result           string        `json:"result"` // what happened to the items that succeeded, such as "published"
+	Items            int           `json:"items"`
+	Succeeded        int           `json:"succeeded"`
+	AlreadyPublished int           `json:"already_published,omitempty"`
+	Refused          int           `json:"refused"`
+	Refusals         []itemRefusal `json:"refusals,omitempty"` // at most maxShown if there is a report file
+}
+
+type itemRefusal struct {
+	Serial  string       `json:"serial"`
+	Verdict wire.Verdict `json:"verdict"`
+	Detail  string       `json:"detail,omitempty"`
+}
+
+// reportCommand completes a command that has a report, and adds --report. Once run has started the report, the totals are
+// the command's result. They are also printed if run writes an offer, or returns an emptyError.
+func reportCommand(cmd *cobra.Command, run func(r *report, args []string) error) *cobra.Command {
+	r := &report{cmd: cmd, counts: map[reason.Code]int{}}
+	cmd.Flags().StringVar(&r.path, "report", "", "write the result of each item to this CSV file")
+	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
+		r.out = cli.TextOut(cmd.OutOrStdout(), cli.WantsJSON(cmd))
+		err := run(r, args)
+		if r.progress == nil {
+			return r.result, err
+		}
+		if r.progress.stop(); r.file != nil {
+			defer r.file.discard()
+		}
+		if err == signing.Offered {
+			err = nil
+		}
+		if _, empty := errors.AsType[emptyError](err); err != nil && !empty {
+			return nil, err
+		}
+		return r.finish(err)
+	}, cli.ShowSummary)
+}
+
+// An emptyError names a file that was not written because all items were refused.
+type emptyError string
+
+func (e emptyError) Error() string { return string(e) + " was not written, because it would be empty" }
+
+// start starts the report on total items, or on an unknown number if total is 0.
+func (r *report) start(success string, total int) (err error) {
+	if r.success = success; r.path != "" {
+		if r.file, err = create(r.path, 0o644); err != nil {
+			return err
+		}
+		r.rows = csv.NewWriter(r.file.Writer)
+		_ = r.rows.Write([]string{"serial", "result", "code", "reason", "message", "log_index"}) // buffered; finish reports errors
+	}
+	r.progress = newProgress(r.cmd.ErrOrStderr(), total)
+	return nil
+}
+
+// note adds a line after the totals.
+func (r *report) note(format string, args ...any) {
+	r.last = append(r.last, fmt.Sprintf(format, args...))
+}
+
+// add is the report's batch.Sink.
+func (r *report) add(res batch.Result) error {
+	r.counts[res.Code]++
+	result, slug, message, index := r.success, "", res.Detail, ""
+	if message == "" && res.Device != "" && res.Device != res.Serial {
+		message = "on the ledger as " + res.Device
+	}
+	if res.Code != reason.Accepted {
+		row := reason.Of(res.Code)
+		result, slug, message = row.Slug, row.Slug, row.Sentence
+		if res.Detail != "" {
+			message += " (" + res.Detail + ")"
+		}
+	}
+	if !res.Code.OK() {
+		result = "refused"
+		if r.refused++; r.rows == nil || r.refused <= maxShown {
+			r.progress.interrupt(func() { cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message) })
+			if cli.WantsJSON(r.cmd) {
+				r.summary.Refusals = append(r.summary.Refusals, itemRefusal{res.Serial, wire.Verdict{Code: res.Code, Reason: slug}, res.Detail})
+			}
+		}
+	}
+	r.progress.step()
+	if r.rows == nil {
+		return nil
+	}
+	if res.LogIndex != 0 {
+		index = strconv.FormatUint(res.LogIndex, 10)
+	}
+	return r.rows.Write([]string{res.Serial, result, strconv.Itoa(int(res.Code)), slug, message, index})
+}
+
+// finish completes the file and returns the totals. The command then fails with err, or with cli.ExitNo if an item was
+// refused.
+func (r *report) finish(err error) (*cli.Summary, error) {
+	if r.rows != nil {
+		if err := commit(r.file); err != nil { // the CSV writer shares the file's buffer
+			return nil, err
+		}
+		if r.refused > maxShown {
+			fmt.Fprintf(r.out, "%s has the other %d refusals\n", r.file.path, r.refused-maxShown)
+		}
+	}
+	s := &r.summary
+	s.Result, s.Items, s.Refused = r.success, r.progress.done, r.refused
+	s.Succeeded, s.AlreadyPublished = r.counts[reason.Accepted], r.counts[reason.AlreadyPublished]
+	line := fmt.Sprintf("%s: %d %s", cli.Count(s.Items, "item"), s.Succeeded, r.success)
+	if s.AlreadyPublished > 0 {
+		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
+	}
+	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)", line, r.refused, time.Since(r.progress.begun).Round(time.Millisecond), r.progress.rate())
+	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
+		if !code.OK() {
+			totals.Add("%8d  %s (%d)", r.counts[code], code, code)
+		}
+	}
+	for _, line := range r.last {
+		totals.Add("%s", line)
+	}
+	if err == nil && r.refused > 0 {
+		err = cli.Exit(cli.ExitNo)
+	}
+	return totals, cli.AfterResult(err)
+}

@@ -1,0 +1,253 @@
+package cert
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
+)
+
+// changing is one run of "quorate cert revoke", "suspend" or "resume".
+type changing struct {
+	flags         signing.Flags
+	reason, scope string // the values of --reason and --scope
+
+	out    io.Writer
+	json   bool
+	c      *client.Client
+	change ledger.StatusChange // the change for each certificate, without its target
+	keys   []ledger.Signer
+	s      *signing.Session
+
+	devices     map[string][]client.Item  // the certificates of each argument that names a device
+	foreign     []*client.VerifiedHistory // the arguments that name foreign devices, which have no certificates
+	deviceScope ledger.Scope              // replaces change.Scope for those arguments
+
+	unfinished error  // the named devices that still have a key after the run
+	shortfall  string // caches the message about missing admin signatures
+}
+
+// changeOf returns the status change for a certificate that was published as p.
+func (x *changing) changeOf(it client.Item, p *verify.Published) (client.StatusChange, error) {
+	out := client.StatusChange{StatusChange: x.changeFor(it.Name), Of: p.LogIndex}
+	cert, err := profile.Read(it.DER)
+	if err != nil {
+		return out, fmt.Errorf("%s: %w", it.Name, err)
+	}
+	out.Target = p.Effects.TargetOf(cert.SPKI)
+	if out.Scope == ledger.ScopeCertificate {
+		out.LogIndex = &p.LogIndex
+	}
+	if x.s.Signs(ledger.Sum(cert.SPKI)) {
+		out.SPKI = cert.SPKI
+	}
+	return out, nil
+}
+
+// one changes a single certificate, or the activation of its device, and prints the verified status.
+func (x *changing) one(ctx context.Context, name string) error {
+	der, err := x.onlyCertificate(name)
+	if err != nil {
+		return err
+	}
+	it, published := client.Item{Name: name, DER: der}, new(verify.Published)
+	var parties []ledger.OrgID
+	if x.change.Scope != ledger.ScopeCustody {
+		f, err := findPublished(ctx, x.c, name, der)
+		if err != nil {
+			return err
+		}
+		published = f.Published
+		if owner := f.Effects.Owner; owner != nil {
+			parties = append(parties, *owner)
+		}
+	}
+	change, err := x.changeOf(it, published)
+	if err != nil {
+		return err
+	}
+	if x.change.Scope == ledger.ScopeCustody {
+		if err := x.targetActivation(ctx, &change, der); err != nil {
+			return err
+		}
+	}
+	done, err := x.c.Change(ctx, []client.StatusChange{change}, time.Now(), x.keys...)
+	if err != nil {
+		return err
+	}
+	if done[0].Err != nil {
+		return done[0].Err
+	}
+	if x.json {
+		t := cli.NewTally(x.out, true)
+		return cmp.Or(x.report(ctx, t, cli.ResultOf(it, x.c.Trust()), ledger.Hash{}, done[0]), t.End())
+	}
+	already := x.already(done[0])
+	if done[0].Code != reason.Accepted && !already {
+		cli.PrintLine(x.out, "refused  %s  %s (%d): %s", name, done[0].Code, done[0].Code, x.s.Explain(done[0].Code, parties...))
+		return cli.Exit(cli.ExitNo)
+	}
+	status := cli.ShowStatus(nil, done[0].Status.VerifiedStatus)
+	if already {
+		fmt.Fprintf(x.out, "already %s\n", status.Status)
+	}
+	status.Print(x.out)
+	if !offer.Blocklists(&change.StatusChange) || published.Profile == ledger.OperatorProfile {
+		return nil
+	}
+	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Status.Size-1)
+	if more != "" {
+		fmt.Fprintln(x.out, "device    ", more)
+	}
+	return x.incomplete(name, more)
+}
+
+// onlyCertificate returns the certificate of an argument that has exactly one.
+func (x *changing) onlyCertificate(name string) ([]byte, error) {
+	if items := x.devices[name]; items != nil {
+		return items[0].DER, nil
+	}
+	return input.ReadCertificate(name)
+}
+
+// incomplete returns an error if name is a device and that device may have been rekeyed while its key was being revoked.
+// more is the result of cli.DescribeNewKey.
+func (x *changing) incomplete(name, more string) error {
+	if more == "" || x.devices[name] == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %s; run the command again", name, more)
+}
+
+// targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
+// its certificates was given.
+func (x *changing) targetActivation(ctx context.Context, change *client.StatusChange, der []byte) error {
+	history, err := cli.HistoryOfCertificate(ctx, x.c, der)
+	if err != nil {
+		return err
+	}
+	if change.Target, err = ledger.ParseHash(history.Keys[len(history.Keys)-1]); err != nil {
+		return err
+	}
+	if len(history.Activations) == 0 {
+		return reason.New(reason.NotActivated, "")
+	}
+	change.Of = history.Activations[len(history.Activations)-1].LogIndex
+	return nil
+}
+
+// list changes certificates in batches as it reads them, so that a list of any length takes bounded memory.
+func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
+	if x.change.Scope == ledger.ScopeCustody {
+		return input.Usage(errors.New("--scope custody takes only one certificate"))
+	}
+	items, err := x.certificates(names, in, skipped)
+	if err != nil {
+		return err
+	}
+	t := cli.NewTally(x.out, x.json)
+	if err := cli.Batched(items, func(items []client.Item) error { return x.batch(ctx, t, items) }); err != nil {
+		return err
+	}
+	return cmp.Or(x.unfinished, t.End())
+}
+
+func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
+	ders, at := cli.Distinct(items)
+	places, err := x.c.LookupAgain(ctx, ders, checkFresh)
+	if err != nil {
+		return err
+	}
+	var changes []client.StatusChange
+	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{} // keys omits operator certificates
+	for i, p := range places {
+		if p.Found == nil {
+			continue
+		}
+		change, err := x.changeOf(client.Item{Name: items[slices.Index(at, i)].Name, DER: ders[i]}, p.Found.Published)
+		if err != nil {
+			return err
+		}
+		changes = append(changes, change)
+		if p.Found.Profile != ledger.OperatorProfile {
+			keys[p.Found.LogIndex] = change.Target
+		}
+	}
+	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
+		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that one; change it in a separate command"))
+	}
+	if len(changes) > 0 {
+		all, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
+		if err != nil {
+			return err
+		}
+		for i, change := range changes {
+			done[change.Of] = all[i]
+		}
+	}
+	for i, it := range items {
+		p, j := places[at[i]], cli.ResultOf(it, x.c.Trust())
+		if p.Found == nil {
+			err = t.Missing(j, p)
+		} else {
+			j.Published = cli.ShowPublished(p.Found.Published)
+			err = x.report(ctx, t, j, keys[p.Found.LogIndex], done[p.Found.LogIndex])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// already reports whether a change was refused only because the certificate has the requested status. That counts as
+// success, so that an interrupted command can be run again.
+func (x *changing) already(done client.Changed) bool {
+	return done.Status != nil && done.Status.Status == x.change.Action.Status() &&
+		slices.Contains([]reason.Code{reason.AlreadyRevoked, reason.AlreadySuspended, reason.NotSuspended}, done.Code)
+}
+
+// report prints the result for one certificate of a list. key is the id of its key, or zero if the device's history
+// need not be checked.
+func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.CertificateResult, key ledger.Hash, done client.Changed) error {
+	if done.Err != nil {
+		return t.Verdict(j, done.Err)
+	}
+	j.SetResult(done.Code, "")
+	if done.Status != nil {
+		j.Status = cli.ShowStatus(nil, done.Status.VerifiedStatus)
+		if change := x.changeFor(j.Name); offer.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
+			if more := cli.DescribeNewKey(ctx, x.c, key, done.Status.Size-1); more != "" {
+				j.Detail = "its device " + more
+				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))
+			}
+		}
+	}
+	switch {
+	case done.Code == reason.Accepted:
+		return t.Report(j, j.Status.Status, cli.ExitYes)
+	case x.already(done):
+		return t.Report(j, "already "+j.Status.Status, cli.ExitYes)
+	default:
+		if x.shortfall == "" {
+			x.shortfall = x.s.Shortfall(done.Code)
+		}
+		if done.Code == reason.NotAuthorised {
+			j.Detail = x.shortfall
+		}
+		return t.Report(j, done.Code.String(), cli.ExitNo)
+	}
+}

@@ -1,0 +1,100 @@
+package cert
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
+)
+
+// offer writes the status changes of the named certificates to the --offer file.
+func (x *changing) offer(cmd *cobra.Command, names []string) error {
+	items, err := x.certificates(names, cmd.InOrStdin(), cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	var bodies [][]byte
+	var parties []ledger.OrgID
+	for it, err := range items {
+		if err != nil {
+			return err
+		}
+		change, party, err := x.offered(cmd.Context(), it)
+		if err != nil {
+			return err
+		}
+		if bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, change)); !slices.Contains(parties, party) {
+			parties = append(parties, party)
+		}
+	}
+	return x.s.WriteOffer(bodies, ledger.EachAlone, parties...)
+}
+
+// offered returns the status change of one certificate, and the organisation whose admins must sign it.
+func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.StatusChange, party ledger.OrgID, err error) {
+	found, err := findPublished(ctx, x.c, it.Name, it.DER)
+	if err != nil {
+		return change, party, err
+	}
+	if found.Effects.Owner != nil {
+		party = *found.Effects.Owner
+	}
+	c, err := x.changeOf(it, found.Published)
+	if err != nil || c.Scope != ledger.ScopeCustody {
+		return c.StatusChange, party, err
+	}
+	if err := x.targetActivation(ctx, &c, it.DER); err != nil {
+		return change, party, err
+	}
+	history, err := cli.HistoryOfKey(ctx, x.c, c.Target, 0)
+	if err != nil {
+		return change, party, err
+	}
+	party, err = input.OrgID(history.Holder)
+	return c.StatusChange, party, err
+}
+
+// offerPublications writes the publications that p would submit to the --offer file. The admins of the line key's owner
+// must sign it too, which is how certificates are published after the line key or the CA was revoked.
+func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher, names []string,
+	check func(client.Item) error) error {
+	if err := f.Check(); err != nil {
+		return err
+	}
+	s, err := f.OpenWith(cmd, p.Client)
+	if err != nil {
+		return err
+	}
+	s.Keys = append([]ledger.Signer{p.Signer}, p.Countersigners...)
+	var parties []ledger.OrgID
+	if key, err := p.Client.RegisteredKey(s.Ctx, p.Signer.KeyID()); err == nil {
+		parties = append(parties, key.Owner)
+	} else if !errors.Is(err, ledger.ErrNotFound) {
+		return err
+	}
+	items, err := cli.Readable(names, cmd.InOrStdin(), cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	var bodies [][]byte
+	for it, err := range items {
+		if err == nil {
+			err = check(it)
+		}
+		if err != nil {
+			return err
+		}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA}))
+	}
+	if p.Whole {
+		return s.WriteOffer(bodies, ledger.AllOrNothing, parties...)
+	}
+	return s.WriteOffer(bodies, ledger.EachAlone, parties...)
+}

@@ -1,0 +1,96 @@
+package cert
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const revokeKeyHelp = `
+
+Without CERT, the --signer key revokes itself as compromised, together with all its certificates. This cannot be undone,
+so a script must check that its list of certificates is not empty. Anyone who has the key can do this, and needs only a
+node's URL. The key is revoked on the channel of each node, or only on --channel. The command contacts all nodes at
+once, and waits at most 5 seconds for the others after one has accepted.
+
+With --policy the command verifies the revocation on one channel, and exits with 0. Without it, the nodes' answers are
+unverified, and the exit code is 3 even if the key was revoked. A refusal has exit code 1.`
+
+// keyResult is the JSON form of one node's answer to a key that revokes itself.
+type keyResult struct {
+	Name     string       `json:"name"` // the key's file
+	Key      string       `json:"key"`  // the key's id
+	Node     string       `json:"node"`
+	Verdict  wire.Verdict `json:"verdict"`
+	Verified bool         `json:"verified"`
+	Detail   string       `json:"detail,omitempty"`
+}
+
+// revokeKey revokes a key as compromised, signed by that key. It sends the request to all nodes at once, because any of
+// them may be down or may withhold it.
+func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) error {
+	key, spki, err := input.SignerOf(ca.ReadLeakedSigner(path))
+	if err != nil {
+		return err
+	}
+	revokers, err := r.KeyRevokers(client.NewCompromise(key, spki, time.Now()), key.KeyID())
+	if err != nil {
+		return err
+	}
+	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
+	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
+		if asJSON && w.Err == nil {
+			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node,
+				Verdict: wire.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
+			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
+				return err
+			}
+		}
+		switch already := w.Code == reason.AlreadyRevoked; {
+		case w.Took() && r.Policy != "":
+			proved := fmt.Sprintf("verified at log index %d", w.LogIndex)
+			if already {
+				proved = "already revoked (verified)"
+			}
+			if w.Device != "" {
+				proved += "; its device " + w.Device
+			}
+			_, err := fmt.Fprintf(out, "revoked  %s  key %x and all its certificates, %s\n", path, key.KeyID(), proved)
+			return err // The revocation is on the log, so the other nodes do not matter.
+		case w.Took() && already:
+			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)", path, key.KeyID(), w.Node)
+			reported = true
+		case w.Took():
+			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)", path, key.KeyID(), w.Node)
+			reported = true
+		case w.Err == nil:
+			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
+			worst = cli.ExitNo
+		case reported && errors.Is(w.Err, context.Canceled):
+			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted", w.Node, cli.OthersWait)
+		default:
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.Node), cli.Message(w.Err))
+			code, _ := cli.ExitCode(w.Err)
+			worst = min(worst, code) // A node's answer outranks another node's silence.
+		}
+	}
+	if reported {
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it")
+		return cli.Exit(cli.ExitUnknown)
+	}
+	if err := cmd.Context().Err(); err != nil {
+		return err
+	}
+	return cli.Exit(worst)
+}

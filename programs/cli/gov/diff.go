@@ -1,0 +1,227 @@
+package gov
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// printChanges prints how operations would change the current state, as a node reports it. Lines start with "-" for
+// what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
+func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
+	ctx := s.cmd.Context()
+	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
+	for _, o := range operations {
+		line := describeOperation(o, names.name)
+		if names.err != nil {
+			return names.err
+		}
+		switch {
+		case o.Parameters != nil:
+			fmt.Fprintf(w, "- %s\n", describeParameters(s.channel.ProtocolVersion, s.channel.Delay))
+		case o.MemberSet != nil:
+			if printMemberSetChange(w, s.set, o.Body) == nil { // Otherwise the ledger refuses the proposal and says why.
+				fmt.Fprintf(w, "- member set %d: %d of %s\n", s.set.Number, s.set.Quorum, memberNames(s.set))
+			}
+		case o.Organisation != nil:
+			// The id depends on the proposal's nonce, so the real proposal will have a different one.
+			line = strings.Replace(line, ", id "+o.Organisation.ID, "", 1)
+		case o.OrganisationChange != nil:
+			if err := s.printReplacedSettings(w, o.OrganisationChange, names.name); err != nil {
+				return err
+			}
+		}
+		cli.PrintLines(w, holdings.Losses(o))
+		fmt.Fprintf(w, "+ %s\n", line)
+		warnUnknownVersion(w, s.channel.ProtocolVersion, o.Parameters)
+		if o.Rule != nil {
+			cli.PrintCode(w, "", ruleChange(ctx, s.client, o.Rule))
+		}
+	}
+	return nil
+}
+
+// printMemberSetChange prints how the member set in an operation's body differs from the current one.
+func printMemberSetChange(w io.Writer, now *ledger.MemberSet, body []byte) error {
+	_, args, err := ledger.ParseBody(body)
+	change, ok := args.(*ledger.MemberSetChange)
+	if err != nil || !ok {
+		return errors.Join(err, errors.New("the operation does not change the member set"))
+	}
+	next, err := ledger.ParseMemberSet(change.Document)
+	if err != nil {
+		return err
+	}
+	printMemberChanges(w, now, next)
+	return nil
+}
+
+// printReplacedSettings prints the current values of the organisation's settings that next would change.
+func (s *session) printReplacedSettings(w io.Writer, next *wire.OrganisationChange, name nameFunc) error {
+	id, err := input.OrgID(next.Organisation)
+	if err != nil {
+		return err
+	}
+	var now record.Org
+	if found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now); !found || err != nil {
+		return err
+	}
+	old := *next
+	replace(&old.LegalName, now.LegalName)
+	replace(&old.Roles, ledger.RoleNames(now.Roles))
+	replace(&old.Profiles, now.Profiles)
+	replace(&old.QuotaDay, now.QuotaDay)
+	replace(&old.QuotaTotal, now.QuotaTotal)
+	replace(&old.AllowanceMiB, now.Allowance()>>20)
+	replace(&old.SM2, now.SM2)
+	replace(&old.LegacyRSA, now.LegacyRSA)
+	if old.State != "" {
+		old.State = now.State.String()
+	}
+	if len(old.Admins) > 0 {
+		old.Admins, old.AdminsNeeded = nil, now.AdminM
+		for _, spki := range now.AdminKeys {
+			old.Admins = append(old.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
+		}
+	}
+	fmt.Fprintf(w, "- %s\n", describeOrgChange(&old, name))
+	return nil
+}
+
+// replace gives an optional setting another value, if it is present.
+func replace[T any](setting **T, value T) {
+	if *setting != nil {
+		*setting = &value
+	}
+}
+
+// describeOrgChange returns a one-line description of the settings in x.
+func describeOrgChange(x *wire.OrganisationChange, name nameFunc) string {
+	to := slices.Concat(setting("legal name %s", x.LegalName), setting("%d certificates per day", x.QuotaDay),
+		setting("%d certificates in total", x.QuotaTotal), setting("SM2 %v", x.SM2), setting("legacy RSA %v", x.LegacyRSA))
+	if x.AllowanceMiB != nil && *x.AllowanceMiB == 0 {
+		to = append(to, "the default allowance")
+	} else {
+		to = append(to, setting("an allowance of %d MiB per day", x.AllowanceMiB)...)
+	}
+	if x.Roles != nil {
+		to = append(to, "roles "+strings.Join(*x.Roles, ", "))
+	}
+	if x.Profiles != nil {
+		to = append(to, "profiles "+input.ProfileNames(*x.Profiles))
+	}
+	if x.State != "" {
+		to = append(to, "state "+x.State)
+	}
+	if len(x.Admins) > 0 {
+		to = append(to, fmt.Sprintf("%d of %d admins: %s", x.AdminsNeeded, len(x.Admins), strings.Join(x.Admins, ", ")))
+	}
+	return cli.Printable(fmt.Sprintf("organisation-change of %s: %s", name(x.Organisation), strings.Join(to, "; ")))
+}
+
+// setting describes an optional setting. The result is empty if the setting is absent.
+func setting[T any](format string, value *T) []string {
+	if value == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf(format, *value)}
+}
+
+// printConsequences prints the effects of operations that a reader would not see in the operations themselves. If one
+// of them is a rule that would have refused all recent certificates, it returns the name of that rule's scope. A check
+// that fails only prints a warning, because members must still be able to vote.
+func (s *session) printConsequences(w io.Writer, operations []wire.Operation) (blocked string) {
+	if err := s.warnOfSharedSerials(w, operations); err != nil {
+		cli.PrintLine(w, "! cannot check for overlapping serial prefixes: %s", err)
+	}
+	s.warnOfShorterDelay(w, operations)
+	return s.tryRules(w, operations)
+}
+
+// warnOfShorterDelay warns if an operation shortens the minimum activation delay. That can happen by accident: a
+// proposal repeats the delay that applied when it was made, and the members may have approved a longer one since.
+func (s *session) warnOfShorterDelay(w io.Writer, operations []wire.Operation) {
+	now := cli.Milliseconds(uint64(s.channel.Delay))
+	for _, o := range operations {
+		switch {
+		case o.Parameters == nil || o.Parameters.Delay >= s.channel.Delay:
+		case o.Parameters.Delay == 0:
+			fmt.Fprintf(w, "! removes the minimum activation delay of %s\n", now)
+		default:
+			fmt.Fprintf(w, "! shortens the minimum activation delay from %s to %s\n", now, cli.Milliseconds(uint64(o.Parameters.Delay)))
+		}
+	}
+}
+
+// checkConsequences calls printConsequences. It fails if a rule would have refused all recent certificates, unless the
+// user gave --refuse-all.
+func (s *session) checkConsequences(w io.Writer, operations []wire.Operation) error {
+	accepted, _ := s.cmd.Flags().GetBool("refuse-all")
+	if blocked := s.printConsequences(w, operations); blocked != "" && !accepted {
+		return reason.New(reason.RuleRefusesAll, "for %s", blocked)
+	}
+	return nil
+}
+
+// refuseAllFlag adds --refuse-all to a command that calls checkConsequences.
+func refuseAllFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("refuse-all", false, "continue even if a proposed rule would have refused all recently published certificates")
+}
+
+// warnOfSharedSerials prints a warning for each serial prefix in a proposal that overlaps another organisation's. The
+// ledger accepts such prefixes, because serials are unique per organisation. But neither organisation can then use a
+// line key to publish a certificate whose only name is a serial in the overlap.
+func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) error {
+	if !slices.ContainsFunc(operations, func(o wire.Operation) bool {
+		return o.Namespace != nil && o.Namespace.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) || o.NamespaceChange != nil && o.NamespaceChange.Owner != ""
+	}) {
+		return nil
+	}
+	h := &offer.Registry{Ctx: s.cmd.Context(), Client: s.client}
+	all, err := h.Serials()
+	if err != nil {
+		return err
+	}
+	names := map[string]string{}
+	for id, o := range h.Orgs {
+		names[id.String()] = o.Name
+	}
+	for _, o := range operations {
+		if o.Organisation != nil {
+			names[o.Organisation.ID] = o.Organisation.Name
+		}
+	}
+	all = offer.After(all, operations)
+	for i, a := range all {
+		for j, b := range all {
+			if !a.Comes || a.Owner == b.Owner || b.Comes && j < i {
+				continue // An overlap of two new prefixes is reported once.
+			}
+			how, common := "are the same as those", a.Prefix
+			switch {
+			case a.Prefix == b.Prefix:
+			case strings.HasPrefix(a.Prefix, b.Prefix):
+				how = "are within those"
+			case strings.HasPrefix(b.Prefix, a.Prefix):
+				how, common = "include those", b.Prefix
+			default:
+				continue
+			}
+			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only name is a serial that begins with %s, "+
+				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, offer.UnverifiedNote(b.Changed), common)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package gov
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/governance"
+)
+
+func newGovPropose() *cobra.Command {
+	var p proposalFlags
+	cmd := &cobra.Command{
+		Use:   "propose --node URL --policy FILE --signer KEY --title TEXT [--approve] [--valid 168h] [--delay 48h] [--dry-run] [--json] FILE",
+		Short: "Submit a proposal for the members to vote on",
+		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a vote, unless you add
+--approve. With --dry-run, the command writes nothing. It prints what would change and whether the ledger would accept
+the proposal now.
+
+An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
+that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
+		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
+		Args:    cobra.ExactArgs(1),
+	}
+	p.add(cmd, "title of the proposal, at most 200 bytes")
+	refuseAllFlag(cmd)
+	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
+	return withSession(cli.Require(cmd, "title"), func(s *session, a []string) (*cli.Summary, error) {
+		return p.run(s, func(seed ledger.Hash) ([][]byte, error) {
+			return governance.Encode(cmd.Context(), s.client, a[0], seed)
+		})
+	}, cli.ShowSummary)
+}
+
+// proposalFlags holds the flags of a command that makes a proposal.
+type proposalFlags struct {
+	title        string
+	valid, delay time.Duration
+	dryRun       bool
+	approve      bool
+}
+
+func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
+	signerFlag(cmd)
+	cmd.Flags().StringVar(&p.title, "title", "", titleHelp)
+	cmd.Flags().DurationVar(&p.valid, "valid", 7*24*time.Hour, "how long members can vote, at most 2160h")
+	cmd.Flags().DurationVar(&p.delay, "delay", 0, "activation delay between approval and effect; not allowed for proposals that remove privileges")
+	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "write nothing, and print what would change")
+}
+
+// run proposes the operations that bodies returns. seed determines the ids of the records that they register.
+func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte, error)) (*cli.Summary, error) {
+	// For these two mistakes, the ledger would only report a malformed operation.
+	if len(p.title) > ledger.MaxTitle {
+		return nil, input.Usage(fmt.Errorf("--title has %d bytes, but the limit is %d", len(p.title), ledger.MaxTitle))
+	}
+	if most := cli.Milliseconds(uint64(ledger.MaxProposalAhead)); p.delay > most {
+		return nil, input.Usage(fmt.Errorf("--delay %s is out of range: use 0s to %s", p.delay, most))
+	}
+	if err := s.loadMembers(); err != nil {
+		return nil, err
+	}
+	member, err := bootstrap.MemberOf(s.set, s.key)
+	if err != nil {
+		return nil, err
+	}
+	op := ledger.Propose{Title: p.title, Expires: ledger.MillisOf(time.Now().Add(p.valid)), Delay: ledger.Millis(p.delay.Milliseconds())}
+	rand.Read(op.Nonce[:])
+	if op.Bodies, err = bodies(ledger.ProposalSeed(op.Nonce, member.Number)); err != nil {
+		return nil, err
+	}
+	body := ledger.EncodeBody(ledger.OpPropose, op)
+	if len(body) > ledger.MaxBody {
+		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; split it into several proposals", len(body), ledger.MaxBody))
+	}
+	// Decode the proposal in the same way as when it is read from the log.
+	e, err := wire.Describe(0, (&ledger.OpEntry{Body: body, Effects: ledger.Effects{Members: []uint64{member.Number}}}).Encode())
+	if err != nil {
+		return nil, err
+	}
+	if p.dryRun {
+		return s.dryRun(body, e.Proposal.Operations)
+	}
+	return s.propose(body, e.Proposal.Operations, p.approve)
+}
+
+// propose submits a proposal, and votes for it if approve is set.
+func (s *session) propose(body []byte, operations []wire.Operation, approve bool) (*cli.Summary, error) {
+	var warnings bytes.Buffer
+	if err := s.checkConsequences(&warnings, operations); err != nil {
+		warnings.WriteTo(s.out)
+		return nil, err
+	}
+	index, err := s.submit(body)
+	if err != nil {
+		return nil, err
+	}
+	digest := fmt.Sprintf("%x", ledger.Sum(body))
+	proposed := cli.Summarise(object{"proposal": index, "digest": digest}, "proposed  log index %d  digest %s", index, digest)
+	if !approve { // Otherwise the vote prints the warnings.
+		s.printReadiness(&warnings, operations)
+		for line := range strings.Lines(warnings.String()) {
+			proposed.Add("%s", strings.TrimSuffix(line, "\n"))
+		}
+		if cli.WantsJSON(s.cmd) {
+			warnings.WriteTo(s.out)
+		}
+		return proposed, nil
+	}
+	_ = cli.ShowSummary(s.out, proposed) // The frame notices an output that fails.
+	voted, err := s.vote(index, ledger.Approve, digest)
+	if err != nil {
+		fmt.Fprintf(s.cmd.ErrOrStderr(), "Proposal %d was submitted, but the vote failed. Retry with quorate gov approve %d.\n", index, index)
+	}
+	return voted, err
+}
+
+// dryRun prints what a proposal would change, and whether the ledger would accept it now.
+func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary, error) {
+	var changes strings.Builder
+	if err := s.printChanges(io.MultiWriter(s.out, &changes), operations); err != nil {
+		return nil, err
+	}
+	if err := s.checkConsequences(s.out, operations); err != nil {
+		return nil, err
+	}
+	s.printReadiness(s.out, operations)
+	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
+	if err != nil {
+		return nil, err
+	}
+	if code := results[0].Code; !code.OK() {
+		return nil, s.refused(body, code)
+	}
+	keys, err := s.proposalKeys(operations)
+	if err != nil {
+		return nil, err
+	}
+	signing.PrintKeys(s.out, labelWidth, keys)
+	return cli.Summarise(object{"dry_run": true, "changes": changes.String(), "keys": keys},
+		"dry run: the ledger would accept this proposal; nothing was written"), nil
+}

@@ -1,0 +1,123 @@
+package gov
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/failover"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+)
+
+// readiness records which members' nodes support a protocol version. Each node reports this about itself, so it is
+// unverified and has no effect on the ledger. It keeps members from approving a version that would halt the consortium.
+type readiness struct {
+	version uint64
+	set     *ledger.MemberSet
+	builds  map[string]uint64 // replay.Newest supported version by member name; absent if unknown
+	err     error             // set if no node answered
+}
+
+// ready asks the nodes in turn for the versions that the members support, until one answers. It needs loadMembers.
+func (s *session) ready(version uint64) *readiness {
+	r := &readiness{version: version, set: s.set, err: errors.New("no node was asked")}
+	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0), 0, func(ctx context.Context, node int) (map[string]uint64, error) {
+		// An unhealthy node answers too, and its build may be the cause.
+		h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
+		if err != nil || h.Builds == nil {
+			return nil, cmp.Or(err, fmt.Errorf("%s does not report which protocol versions the members support", s.nodes[node]))
+		}
+		return h.Builds, nil
+	}) {
+		if r.builds, r.err = a.Value, a.Err; r.err == nil {
+			break
+		}
+	}
+	return r
+}
+
+// print lists the members that are ready, and warns if they are fewer than a quorum.
+func (r *readiness) print(w io.Writer) {
+	if r.err != nil {
+		fmt.Fprintf(w, "builds    unknown: %s\n", cli.Printable(r.err.Error()))
+		return
+	}
+	var knows, old, unheard []string
+	for _, m := range r.set.Members {
+		switch n, heard := r.builds[m.Name]; {
+		case !heard:
+			unheard = append(unheard, m.Name)
+		case n < r.version:
+			old = append(old, fmt.Sprintf("%s (up to %d)", m.Name, n))
+		default:
+			knows = append(knows, m.Name)
+		}
+	}
+	fmt.Fprintf(w, "builds    version %d is supported by %d of %d members' nodes", r.version, len(knows), len(r.set.Members))
+	if len(knows) > 0 {
+		fmt.Fprintf(w, ": %s", strings.Join(knows, ", "))
+	}
+	if len(old) > 0 {
+		fmt.Fprintf(w, "; too old: %s", strings.Join(old, ", "))
+	}
+	if len(unheard) > 0 {
+		fmt.Fprintf(w, "; unknown: %s", strings.Join(unheard, ", "))
+	}
+	fmt.Fprintln(w)
+	if n := uint64(len(knows)); n < r.set.Quorum {
+		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
+	}
+}
+
+// proposedVersion returns the protocol version that operations would set, or 0 if they set none.
+func proposedVersion(operations []wire.Operation) (version uint64) {
+	for _, o := range operations {
+		if o.Parameters != nil {
+			version = max(version, o.Parameters.Version)
+		}
+	}
+	return version
+}
+
+// warnUnknownVersion prints a warning if r sets a protocol version that this build does not support.
+func warnUnknownVersion(w io.Writer, current uint64, r *wire.Parameters) {
+	if r != nil && r.Version > max(current, ledger.NewestProtocolVersion) {
+		fmt.Fprintf(w, "! this build does not support protocol version %d; install one that does\n", r.Version)
+	}
+}
+
+// checkVersionSupported fails if a proposal sets a protocol version that this build, or the voting member's own node,
+// does not support.
+func (s *session) checkVersionSupported(p *wire.ProposalPage) error {
+	version := proposedVersion(p.Proposal.Proposal.Operations)
+	if version == 0 {
+		return nil
+	}
+	if err := input.CheckProtocolVersion(version); err != nil {
+		return err
+	}
+	member, err := bootstrap.MemberOf(s.set, s.key)
+	if err != nil {
+		return err
+	}
+	if n, heard := s.ready(version).builds[member.Name]; heard && n < version {
+		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning under version %d; upgrade it first",
+			member.Name, n, version))
+	}
+	return nil
+}
+
+// printReadiness prints which members support the protocol version that operations would set, if they set one.
+func (s *session) printReadiness(w io.Writer, operations []wire.Operation) {
+	if version := proposedVersion(operations); version != 0 {
+		s.ready(version).print(w)
+	}
+}

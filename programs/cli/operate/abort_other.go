@@ -1,5 +1,0 @@
-//go:build !linux
-
-package operate
-
-func abortOnPanic() {}
