@@ -54,7 +54,7 @@ func (r *request) memberTable(health Health) {
 	s.Note = r.T("A block is final once %d of %d members have cosigned it.", r.members.Quorum, len(r.members.Members))
 	for _, m := range r.members.Members {
 		var roles []string
-		if m.Name == health.Leader || len(r.members.Members) == 1 {
+		if m.Name == health.Leader {
 			roles = append(roles, "leader")
 		}
 		if m.Name == r.c.Member {

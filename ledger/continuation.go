@@ -8,14 +8,15 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Continuation is a point at which a channel may have lost entries, and then used their log indexes again. Several
-// members continue in a log that is at least [ContinuationGap] above that of the previous block. The only member of a
-// channel stays in its log, and continues in the view that [ContinuationView] returns.
+// A Continuation is a point at which a channel may have lost entries, and then used their log indexes again. The
+// members continue in a log that is at least [ContinuationGap] above that of the previous block.
 type Continuation struct {
 	_    struct{} `cbor:",toarray"`
 	Log  uint64
 	Size uint64 // the number of entries that were kept
-	Time uint64 // the Unix time of the first new block if the channel stayed in its log, and otherwise 0
+	// Time is the Unix time of the first new block if the channel has one member, and otherwise 0. No peer keeps that
+	// member from restoring a backup twice, and so from using a log number again.
+	Time uint64
 }
 
 const (
@@ -25,10 +26,6 @@ const (
 	// MaxContinuations bounds [Epoch.Continuations].
 	MaxContinuations = 64
 )
-
-// ContinuationView returns the view in which the only member of a channel continues after a loss, if the last block that it
-// kept has the given view. An ordinary restart advances the view by one, and so never gets that far.
-func ContinuationView(kept uint64) uint64 { return (kept>>32 + 1) << 32 }
 
 // Continuations lists the last MaxContinuations of a channel's continuations, oldest first.
 type Continuations []Continuation
@@ -51,7 +48,7 @@ func (cs Continuations) Last() Continuation {
 // cosigned at the given Unix time.
 func (cs Continuations) Lost(index, log, cosigned uint64) bool {
 	return slices.ContainsFunc(cs, func(c Continuation) bool {
-		return index >= c.Size && (log < c.Log || log == c.Log && cosigned < c.Time)
+		return index >= c.Size && (log < c.Log || cosigned < c.Time)
 	})
 }
 

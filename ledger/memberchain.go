@@ -134,9 +134,6 @@ func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reaso
 	if next.Number != m.Number+1 || next.Previous != hash {
 		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number %d with hash %x", next.Number, next.Previous, m.Number, hash)
 	}
-	if (len(m.Members) == 1) != (len(next.Members) == 1) {
-		return reason.New(reason.MemberSetAlone, "the new set has %d members, and the current set has %d", len(next.Members), len(m.Members))
-	}
 	added, gone, changed := m.difference(next)
 	switch {
 	case len(added) > 1 || len(gone) > 1 || len(changed) > 1 || len(changed) == 1 && len(added)+len(gone) > 0:

@@ -214,9 +214,8 @@ func TestWalkSignatures(t *testing.T) {
 	}
 }
 
-// TestWalkKeepsOrderingEngine checks that a consortium cannot change between one member and several, which use
-// different ordering engines.
-func TestWalkKeepsOrderingEngine(t *testing.T) {
+// TestWalkWithOneMember checks that a consortium can change between one member and several.
+func TestWalkWithOneMember(t *testing.T) {
 	one, two := newChain(1), newChain(2)
 	for _, x := range []struct {
 		c    *chain
@@ -224,7 +223,7 @@ func TestWalkKeepsOrderingEngine(t *testing.T) {
 	}{{one, one.c.Joins("ca-b")}, {two, ledgertest.Leaves("ca-b")}} {
 		document := x.c.c.After(x.c.last(), x.edit)
 		_, refusal := ledger.Walk(ledger.Sum(x.c.links[0].Document), append(x.c.links, x.c.c.SignedByAll(x.c.last(), document)), profile.VerifySPKI)
-		if refusal == nil || refusal.Code != reason.MemberSetAlone {
+		if refusal != nil {
 			t.Error(refusal)
 		}
 	}

@@ -89,8 +89,6 @@ var (
 		"The member set is not signed by a quorum of the old and of the new set, or a signature does not verify.")
 	MemberConsent = code(347, "member-consent",
 		"The new or rekeyed member has not signed the member set.")
-	MemberSetAlone = code(348, "member-set-alone",
-		"A channel cannot change between one member and several. Bootstrap a new channel.")
 	MemberSetUnknown = code(349, "member-set-unknown",
 		"No signed chain leads from the trusted member set to this one.")
 )

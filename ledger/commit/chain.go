@@ -166,22 +166,18 @@ func (m *Machine) executeAnyLog(b *ledger.Block, index uint64) ([]Output, error)
 			out = append(out, Release{Signed: *mem})
 		case m.leaving(): // the next log may start below a block that this member signed without a quorum
 		// The orderer has redelivered a block that this member abandoned for a certified one.
-		case m.votable(head) && b.Hash != mem.Header:
+		case b.Hash != mem.Header:
 		default:
 			m.Diverge(fmt.Errorf("re-executing the log to size %d gives a different root from the one that this member signed", mem.Size))
 			return nil, nil
 		}
 	}
-	if m.votable(head) {
-		more, _ := m.headerSeen(&b.Signed)
-		out = append(out, more...)
-	}
+	more, _ := m.headerSeen(&b.Signed)
+	out = append(out, more...)
 	for _, v := range m.cosignatures.takeEarly(x.State.Size(), m.voters()) {
 		out = append(out, m.checkCosignature(v)...)
 	}
-	if m.votable(head) {
-		m.certify() // the votes may have arrived before the block
-	}
+	m.certify() // the votes may have arrived before the block
 	return out, nil
 }
 
@@ -208,7 +204,7 @@ func (m *Machine) committedTo(size uint64) bool {
 		return true
 	}
 	i := slices.IndexFunc(m.pending, func(p *Pending) bool { return size <= p.State.Size() })
-	if i < 0 || !m.votable(m.parent(i)) {
+	if i < 0 {
 		return true
 	}
 	mem := m.lastSigned()

@@ -188,7 +188,7 @@ func (m *Machine) signable() []*state.State {
 	out := []*state.State{m.final}
 	covered := m.covered()
 	for i, p := range m.pending {
-		if m.votable(m.parent(i)) && i >= covered {
+		if i >= covered {
 			break // no quorum has voted for this block or a later one
 		}
 		out = append(out, p.State)

@@ -314,9 +314,7 @@ func (m *Machine) sign(now ledger.Millis) []Output {
 	if m.cert != nil {
 		next.Certificate = m.cert
 	}
-	if m.votable(m.final) || m.votable(m.Head()) || m.cfg.Promises != nil || m.promises.nonEmpty() {
-		out.Promises = &next
-	}
+	out.Promises = &next
 	m.signing, m.asked = true, out.Promises
 	return []Output{out}
 }

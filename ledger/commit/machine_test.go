@@ -92,9 +92,10 @@ func (w *world) cosign(member int, cp tlog.Checkpoint, at ledger.Millis) commit.
 
 func (w *world) key(member int) ed25519.PrivateKey { return w.c.Key(name(member) + "/cosigning") }
 
-// votes returns the votes of all members but the first for a block. They are a quorum of 4 or 7 members.
+// votes returns the votes of all members but the first for a block. They are a quorum of 4 or 7 members. If there is
+// only one member, it returns the vote of that one.
 func (w *world) votes(b *ledger.Block) (in []commit.Input) {
-	for i := 1; i < len(w.c.Set.Members); i++ {
+	for i := min(1, len(w.c.Set.Members)-1); i < len(w.c.Set.Members); i++ {
 		key := name(i) + "/block"
 		v := &ledger.LogVote{Version: 1, Channel: w.c.Channel, Height: b.Header.Height, Header: b.Hash, Key: ledger.Sum(w.c.SPKI(key))}
 		in = append(in, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(key)), Header: &b.Signed, Decoded: v}})

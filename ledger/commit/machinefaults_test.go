@@ -112,7 +112,7 @@ func TestBlockAheadOfTheClockWaits(t *testing.T) {
 	d.step(commit.Tick{Heard: 7})
 	d.reset()
 	far := w.blockAfter(w.states[0], d.now+60_000, 1, "ACME-1")
-	d.step(commit.Deliver{Block: far, Index: 1})
+	d.certified(far, 1)
 	if len(d.asked) > 0 || d.m.Pending() != 1 {
 		t.Fatal("the member signed a block that is a minute ahead")
 	}
@@ -128,7 +128,7 @@ func TestBlockAheadOfTheClockWaits(t *testing.T) {
 	}
 	// A block is signed however old it is.
 	d.now += 1_000_000_000
-	d.step(commit.Deliver{Block: w.blockAfter(d.m.Head(), far.Header.Time+1, 1, "ACME-2"), Index: 2})
+	d.certified(w.blockAfter(d.m.Head(), far.Header.Time+1, 1, "ACME-2"), 2)
 	if d.height() != 2 {
 		t.Fatal("the member did not sign an old block")
 	}
@@ -159,7 +159,7 @@ func TestCosignatureRenewal(t *testing.T) {
 	at := d.memory.Time
 	d.now = first - 3_600_000
 	d.step(commit.Tick{Heard: 7})
-	d.step(commit.Deliver{Block: w.blockAfter(w.states[0], first+1, 1, "ACME-1"), Index: 1})
+	d.certified(w.blockAfter(w.states[0], first+1, 1, "ACME-1"), 1)
 	d.now = first
 	d.step(commit.Tick{Heard: 7})
 	for _, s := range d.asked[1:] {
@@ -250,7 +250,7 @@ func TestLetStale(t *testing.T) {
 	if len(d.asked) != 1 {
 		t.Fatal("the cosignature was renewed")
 	}
-	d.step(commit.Deliver{Block: w.blockAfter(w.states[0], d.now, 1, "ACME-1"), Index: 1})
+	d.certified(w.blockAfter(w.states[0], d.now, 1, "ACME-1"), 1)
 	if len(d.asked) != 2 || d.memory.Height != 1 {
 		t.Fatal("a new block is not signed")
 	}

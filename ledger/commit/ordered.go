@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// When members vote, no member executes a block until a quorum has voted for it. Until then the block is only ordered:
+// No member executes a block until a quorum has voted for it. Until then the block is only ordered:
 // the member has checked its header against the preceding state and voted for it, but does not know its effects.
 
 // order queues the next block from the orderer. Most checks wait until the block is next to be executed, because they
@@ -40,7 +40,7 @@ func (m *Machine) Ordered() bool { return len(m.ordered) > 0 }
 // advance executes the queued blocks that are ready, and emits a Repool for those that are invalid.
 func (m *Machine) advance() (out []Output, err error) {
 	for len(m.ordered) > 0 && m.diverged == nil && m.Outdated() == nil {
-		next, head := m.ordered[0], m.Head()
+		next := m.ordered[0]
 		if invalid := m.checkNext(next.Block); invalid != nil {
 			m.ordered = m.ordered[1:]
 			if m.final.Size() > 0 && next.Block.Header.Height <= m.final.Channel().Height || m.stateIndex(next.Block.Header.Height, next.Block.Hash) >= 0 {
@@ -49,13 +49,11 @@ func (m *Machine) advance() (out []Output, err error) {
 			out = append(out, Repool{Header: next.Block.Hash, Txs: next.Block.Txs, Why: invalid})
 			continue
 		}
-		if m.votable(head) {
-			seen, _ := m.headerSeen(&next.Block.Signed)
-			out = append(out, seen...)
-			m.certify() // the votes may have arrived before the block
-			if !m.hasQuorumVotes(next.Block) {
-				return out, nil
-			}
+		seen, _ := m.headerSeen(&next.Block.Signed)
+		out = append(out, seen...)
+		m.certify() // the votes may have arrived before the block
+		if !m.hasQuorumVotes(next.Block) {
+			return out, nil
 		}
 		queue := m.ordered
 		m.ordered = m.ordered[1:]
@@ -92,7 +90,7 @@ func (m *Machine) checkNext(b *ledger.Block) error {
 	}
 	// Every block that a quorum votes for must be executable. Otherwise its certificate would block all future logs.
 	// Once the header is valid, only too many transactions without a log entry can make a block invalid.
-	if len(b.Txs) > ledger.MaxUnlogged && m.votable(head) {
+	if len(b.Txs) > ledger.MaxUnlogged {
 		return fmt.Errorf("%w: block %d has too many transactions (%d)", state.ErrInvalidBlock, b.Header.Height, len(b.Txs))
 	}
 	m.lastChecked = checkedBlock{b, head, m.log}

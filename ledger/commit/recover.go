@@ -7,7 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// recovery holds a machine's votes, seals and openings. It stays empty if the channel has only one member.
+// recovery holds a machine's votes, seals and openings.
 type recovery struct {
 	promises Promises // as stored in the signer memory
 	asked    *Promises
@@ -104,11 +104,6 @@ func (m *Machine) IncomingMembers() *ledger.MemberSet {
 	return incoming
 }
 
-// nonEmpty reports whether anything has been promised.
-func (p *Promises) nonEmpty() bool {
-	return p.Sealed > 0 || p.Log > 0 || len(p.Votes) > 0 || p.Certificate != nil
-}
-
 // promised returns this member's promises, updated for the open log and the final height.
 func (m *Machine) promised() Promises {
 	next := m.promises
@@ -178,7 +173,7 @@ func (m *Machine) resend(now ledger.Millis) (out []Output) {
 		for _, h := range slices.Sorted(maps.Keys(m.myVotes)) {
 			out = append(out, SendVote{Message: m.myVotes[h]})
 		}
-		if mem := m.lastSigned(); mem != nil && m.votable(m.final) && (mem.Size > m.final.Size() || m.finality.log < m.log) {
+		if mem := m.lastSigned(); mem != nil && (mem.Size > m.final.Size() || m.finality.log < m.log) {
 			out = append(out, Release{Signed: *mem})
 		}
 	}

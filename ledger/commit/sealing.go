@@ -32,7 +32,7 @@ func (m *Machine) onTick(in Tick, now ledger.Millis) {
 	if in.Halted {
 		return // the next log would start with the same block
 	}
-	if !m.votable(m.final) || m.Apart() {
+	if m.Apart() {
 		return
 	}
 	if m.promises.Sealed > m.log {
@@ -103,9 +103,6 @@ func (m *Machine) wantsOf(others bool) (logs []uint64) {
 //   - a log that more than f other members want sealed, if f is at least 1;
 //   - a log that any member has sealed, if f is 0, because that log can no longer reach a quorum.
 func (m *Machine) updateWant() []Output {
-	if !m.votable(m.final) {
-		return nil
-	}
 	var want *uint64
 	set := func(log uint64) {
 		if want == nil || log > *want {
@@ -152,7 +149,7 @@ func sealedBy(b *committee, seals map[ledger.Hash]*ledger.SealMessage) bool {
 // newSeal returns the seal that this member must sign next, or nil. After a crash, it returns the same seal again.
 func (m *Machine) newSeal() *ledger.Seal {
 	key, ok := m.sealKey()
-	if !ok || !m.votable(m.final) {
+	if !ok {
 		return nil
 	}
 	seal := &ledger.Seal{Version: 1, Channel: m.final.Channel().Channel, Key: key}

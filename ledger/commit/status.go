@@ -9,7 +9,6 @@ import (
 // Recovery describes a machine's votes and seals, for monitoring.
 type Recovery struct {
 	Sealed         uint64 // the member never again signs in a log below this number
-	Votes          bool   // members vote on blocks, because there is more than one member
 	ToleratesFault bool   // the current members have a quorum without any one of them
 	Voted          int    // number of blocks above the final one that this member voted for
 	Certified      uint64 // highest height that is certified or final
@@ -20,7 +19,7 @@ type Recovery struct {
 
 // Recovery returns the current recovery status.
 func (m *Machine) Recovery() Recovery {
-	r := Recovery{Sealed: m.promises.Sealed, Votes: m.votable(m.final), ToleratesFault: m.electors(m.final).next.toleratesFault(), Voted: len(m.ownVotes()), Certified: m.final.Channel().Height, Contested: m.contested(), Wants: maps.Clone(m.wants)}
+	r := Recovery{Sealed: m.promises.Sealed, ToleratesFault: m.electors(m.final).next.toleratesFault(), Voted: len(m.ownVotes()), Certified: m.final.Channel().Height, Contested: m.contested(), Wants: maps.Clone(m.wants)}
 	if m.cert != nil && m.cert.Log == m.log {
 		r.Certified = max(r.Certified, m.cert.Height)
 	}

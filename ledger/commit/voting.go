@@ -98,11 +98,6 @@ func sortedKeys[V any](m map[ledger.Hash]V) []ledger.Hash {
 	return out
 }
 
-// votable reports whether members vote on the block that follows a state. They do unless there is only one member.
-func (m *Machine) votable(on *state.State) bool {
-	return on.Size() > 0 && len(m.electors(on).next.members) > 1
-}
-
 // parent returns the state that pending block i builds on.
 func (m *Machine) parent(i int) *state.State {
 	if i == 0 {
@@ -314,9 +309,6 @@ func (m *Machine) nextVotes(now ledger.Millis) (votes []*ledger.LogVote, promise
 		h := b.Header
 		if i > 0 && m.electors(m.parent(i)).handover() {
 			break // no member votes above a handover until it is final
-		}
-		if !m.votable(m.parent(i)) {
-			continue
 		}
 		if h.Log != m.log || h.Time > now+ledger.MaxTimeAhead || len(own) >= MaxVotes {
 			break

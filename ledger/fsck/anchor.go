@@ -199,10 +199,6 @@ func (c *checker) checkFinal() {
 		differ("size", f.Size, c.want.size)
 		differ("root", hex(f.Root), hex(c.want.root))
 	}
-	if !c.several() {
-		// The local orderer numbers blocks as the ledger does.
-		differ("orderer index", f.Index, f.Height)
-	}
 	if !c.folded {
 		return
 	}
@@ -288,8 +284,7 @@ func (c *checker) checkContradiction(name string, e *ledger.Contradiction) {
 	c.note(name, "is evidence against member %d: %v", fact.Member, fact)
 }
 
-// compareMemory compares the member's last signature with the log. If the signature is ahead of the log, it compares it
-// with the orderer's blocks.
+// compareMemory compares the member's last signature with the log.
 func (c *checker) compareMemory() {
 	m := c.memory
 	if m == nil {
@@ -298,15 +293,7 @@ func (c *checker) compareMemory() {
 	if newest := max(c.newest, c.begun); m.Log > newest {
 		c.differs(layout.Signer, "belongs to log %d, but the newest is %d", m.Log, newest)
 	}
-	if m.Size > c.want.size && c.several() {
-		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
-		return
-	}
 	if m.Size > c.want.size {
-		if hash, ok := c.ordered[m.Height]; !ok || hash != m.Header {
-			c.differs(layout.Signer, "height %d with header %x was signed, but is neither in the log nor in the orderer's segments", m.Height, m.Header)
-			return
-		}
 		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
 		return
 	}

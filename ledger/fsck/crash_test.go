@@ -2,9 +2,7 @@ package fsck_test
 
 import (
 	"crypto"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -14,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/fsck"
@@ -133,7 +130,7 @@ func TestMixedFiles(t *testing.T) {
 	}
 	run(t, other.c, other.fs, &ledgertest.Clock{}, workload(other.c))
 	foreign := contents(t, other.fs, "node")
-	for _, name := range []string{"genesis.block", "signer", "log/0/checkpoint", "log/0/edge", "index/", "orderer/"} {
+	for _, name := range []string{"genesis.block", "signer", "log/0/checkpoint", "log/0/edge", "index/"} {
 		findings, _ := mix(foreign, name).check(t, false)
 		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool {
 			return !f.Note && strings.HasPrefix(f.Path, name[:5]) || !f.Note && name == "genesis.block"
@@ -151,13 +148,12 @@ func TestSignerMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(st *commit.Statement){
-		"":             func(st *commit.Statement) {},
-		"log":          func(st *commit.Statement) { st.Log++ },
-		"height":       func(st *commit.Statement) { st.Height-- },
-		"header":       func(st *commit.Statement) { st.Header[0]++ },
-		"root":         func(st *commit.Statement) { st.Root[0]++ },
-		"size":         func(st *commit.Statement) { st.Size-- },
-		"never signed": func(st *commit.Statement) { st.Size++; st.Height++ },
+		"":       func(st *commit.Statement) {},
+		"log":    func(st *commit.Statement) { st.Log++ },
+		"height": func(st *commit.Statement) { st.Height-- },
+		"header": func(st *commit.Statement) { st.Header[0]++ },
+		"root":   func(st *commit.Statement) { st.Root[0]++ },
+		"size":   func(st *commit.Statement) { st.Size-- },
 	} {
 		if err := d.fs.Remove("node/signer"); err != nil {
 			t.Fatal(err)
@@ -211,66 +207,3 @@ func TestTemporaryFilesAreNotes(t *testing.T) {
 		t.Error(got)
 	}
 }
-
-// TestOrdererSegments checks that fsck detects segments that are readable but have wrong contents.
-func TestOrdererSegments(t *testing.T) {
-	d := build(t)
-	const name = "node/orderer/0000000000000002-00000000.blocks"
-	data := contents(t, d.fs, "node")[name]
-	first := data[:16+binary.BigEndian.Uint32(data)]
-	try := func(what, path string, content []byte, note bool, want string) {
-		t.Helper()
-		old, had := contents(t, d.fs, "node")[path]
-		put(t, d.fs, path, content)
-		findings, _ := d.check(t, false)
-		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool {
-			return "node/"+f.Path == path && f.Note == note && strings.Contains(f.What, want)
-		}) {
-			t.Errorf("%s: %v", what, findings)
-		}
-		if had {
-			put(t, d.fs, path, old)
-		} else if err := d.fs.Remove(path); err != nil {
-			t.Fatal(err)
-		}
-	}
-	try("a truncated record that was never final", name, append(slices.Clone(data), first[:50]...), true, "is truncated")
-	crc := slices.Clone(data)
-	crc[5] ^= 1
-	try("another checksum", name, crc, false, "is broken")
-	try("half a record header", name, append(slices.Clone(data), first[:7]...), true, "is truncated")
-	try("a truncated record that was final", name, data[:len(data)-1], false, "is broken")
-	try("the first record truncated", name, first[:40], false, "is broken")
-	try("blocks of a later view than their segment", "node/orderer/0000000000000001-00000000.blocks", data, false, "in a segment of view 1")
-	try("the record of another view", name, reframe(first, 1), false, "recorded as 1")
-	try("no block", name, frame([]byte("x"), 2), false, "the block at byte 0:")
-	b, err := ledger.ParseBlock(first[16:])
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := *b.Header
-	h.Time++
-	try("another block at a final height", name, frame(ledger.EncodeBlock(ledger.SignHeader(&h, d.c.Key("ca-a/block")), nil, b.Txs), 2), false, "not the one that the log has")
-	try("another proposer", name, frame(ledger.EncodeBlock(ledger.SignHeader(&h, d.c.Key("ca-a/log")), nil, b.Txs), 2), false, "signed by")
-	h.Height = 9
-	try("a block that does not follow", name, append(slices.Clone(data), frame(ledger.EncodeBlock(ledger.SignHeader(&h, d.c.Key("ca-a/block")), nil, b.Txs), 2)...), false, "does not follow")
-	one := frame(ledger.EncodeBlock(ledger.SignHeader(&h, d.c.Key("ca-a/block")), nil, b.Txs), 2)
-	h.Time++
-	two := frame(ledger.EncodeBlock(ledger.SignHeader(&h, d.c.Key("ca-a/block")), nil, b.Txs), 2)
-	try("two blocks at one height", name, slices.Concat(data, one, two), false, "not the one that another record has")
-	if findings, _ := d.check(t, false); len(findings) > 0 {
-		t.Error(findings)
-	}
-}
-
-// frame returns a record of a segment.
-func frame(block []byte, view uint64) []byte {
-	rec := make([]byte, 16, 16+len(block))
-	binary.BigEndian.PutUint32(rec, uint32(len(block)))
-	binary.BigEndian.PutUint64(rec[8:], view)
-	rec = append(rec, block...)
-	binary.BigEndian.PutUint32(rec[4:], crc32.Checksum(rec[8:], crc32.MakeTable(crc32.Castagnoli)))
-	return rec
-}
-
-func reframe(rec []byte, view uint64) []byte { return frame(rec[16:], view) }

@@ -97,7 +97,6 @@ type checker struct {
 	missing bool             // the newest log is above 0 and has no checkpoint file
 	sealed  []*tlog.Verified // checkpoint files of the earlier logs, in order
 	memory  *commit.Signed   // the signer memory, if it is valid
-	ordered map[uint64]ledger.Hash
 	want    anchor
 	tree    *tree
 	chain   *chain

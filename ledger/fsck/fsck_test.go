@@ -62,7 +62,6 @@ type dir struct {
 func run(t testing.TB, c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock, work []nodetest.Submission) {
 	t.Helper()
 	cfg := nodetest.Config(c, fs, clock)
-	cfg.Segment = 16 << 10 // the first run rotates its segment, the second does not
 	n, err := node.Open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -242,12 +241,15 @@ func TestFlippedBit(t *testing.T) {
 	kinds := map[string]bool{}
 	for name, data := range contents(t, d.fs, "node") {
 		rel := strings.TrimPrefix(name, "node/")
-		if strings.HasPrefix(rel, "index/") || rel == "LOCK" || rel == "executing" {
+		if strings.HasPrefix(rel, "index/") || rel == "orderer/raft.db" || rel == "LOCK" || rel == "executing" {
 			continue
 		}
 		if len(data) == 0 {
 			t.Logf("%s is empty", rel)
 			continue
+		}
+		if rel == "signer" {
+			continue // Package cosign tests its damage. The file has unused space, and survives a torn write.
 		}
 		kinds[strings.Split(rel, "/")[0]+"/"+path.Base(rel)] = true
 		d.flips(t, name, data, 6, func(bit int, findings []fsck.Finding, _ fsck.Summary) {
@@ -262,7 +264,7 @@ func TestFlippedBit(t *testing.T) {
 			}
 		})
 	}
-	for _, k := range []string{"genesis.block/genesis.block", "signer/signer", "log/checkpoint", "log/edge", "log/000"} {
+	for _, k := range []string{"genesis.block/genesis.block", "log/checkpoint", "log/edge", "log/000"} {
 		if !kinds[k] {
 			t.Errorf("no %s was tried: %v", k, kinds)
 		}

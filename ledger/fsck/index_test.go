@@ -262,7 +262,6 @@ func TestFinalRecord(t *testing.T) {
 	set("size", func(f *layout.Final) { f.Size++ })
 	set("root", func(f *layout.Final) { f.Root[3]++ })
 	set("height", func(f *layout.Final) { f.Height++; f.Index++ })
-	set("orderer index", func(f *layout.Final) { f.Index++ })
 	set("view", func(f *layout.Final) { f.View++ })
 	set("header", func(f *layout.Final) { f.Header[9]++ })
 	set("its checkpoint does not verify", func(f *layout.Final) {

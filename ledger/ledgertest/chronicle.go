@@ -24,7 +24,6 @@ type Chronicle struct {
 	store       *MemStore
 	set         *ledger.MemberSet // the member set whose keys cosign
 	origin      string
-	view        uint64 // of the next block, or 0 for view 1
 	note        []byte
 	signed      time.Time  // the time of the note's cosignatures
 	epochSource *Chronicle // if not nil, Epoch returns this log's newest epoch
@@ -61,7 +60,7 @@ func (x *Chronicle) Fork() *Chronicle {
 
 // Block executes a block of transactions with the given facts, appends it, and returns the results.
 func (x *Chronicle) Block(at time.Time, facts state.Facts, txs ...[]byte) []ledger.Result {
-	b, _, err := x.C.Block(x.State.Channel(), at, max(1, x.view), txs...)
+	b, _, err := x.C.Block(x.State.Channel(), at, 1, txs...)
 	if err != nil {
 		panic(err)
 	}
@@ -94,13 +93,9 @@ func (x *Chronicle) Elect(m *ledger.MemberSet) { x.set = m }
 // Reopen makes the members cosign under another log number from now on, as they do after sealing a log.
 func (x *Chronicle) Reopen(log uint64) { x.origin = x.set.Origin(log) }
 
-// Continue makes the next block the first after a loss of data. Several members open a later log for it.
+// Continue makes the next block the first after a loss of data. The members open a later log for it.
 func (x *Chronicle) Continue(at time.Time, txs ...[]byte) []ledger.Result {
 	on := x.State.Channel()
-	if len(x.set.Members) == 1 {
-		x.view = ledger.ContinuationView(on.View)
-		return x.Block(at, state.Direct{}, txs...)
-	}
 	log := on.Log + ledger.ContinuationGap
 	b, _, err := x.C.BlockBy("ca-a", x.C.Opening(on, log), on, at, 1, txs...)
 	if err != nil {

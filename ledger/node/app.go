@@ -48,12 +48,8 @@ func (a app) Fit(ctx context.Context) error {
 	return err
 }
 
-// clockWrong returns an error if this node's clock disagrees with most other members' clocks. It returns nil for a
-// single-member consortium, which has nothing to compare with.
+// clockWrong returns an error if this node's clock disagrees with most other members' clocks.
 func (n *Node) clockWrong() error {
-	if n.exchange == nil {
-		return nil
-	}
 	return n.exchange.clocks.wrong(n.cfg.Now(), len(n.members().Members))
 }
 
@@ -125,10 +121,8 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 		a.n.cfg.Log.Warn("a block does not decode", "height", o.Height, "err", err)
 		return order.Members{}, order.ErrNoEffect // every member reaches the same result
 	}
-	if a.n.exchange != nil {
-		if err := a.n.catchUpIfBehind(ctx); err != nil {
-			return order.Members{}, err
-		}
+	if err := a.n.catchUpIfBehind(ctx); err != nil {
+		return order.Members{}, err
 	}
 	err = a.n.run(ctx, func() error {
 		if a.log != a.n.machine.Log() {
@@ -139,9 +133,6 @@ func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error
 		}
 		if err := a.n.step(commit.Deliver{Block: b, Index: o.Index}); err != nil {
 			return err
-		}
-		if why := a.n.machine.Divergence(); why != nil && a.n.exchange == nil {
-			return fmt.Errorf("diverged: %w", why) // no other member has the block, so keep it in the orderer's log
 		}
 		if a.n.noEffect == b.Hash || a.n.machine.Divergence() != nil {
 			return order.ErrNoEffect // a diverged node executes nothing more, so the engine need not keep the block

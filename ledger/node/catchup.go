@@ -27,6 +27,9 @@ const catchUpPause = 500 * time.Millisecond // between rounds of requests to the
 
 // Fetch implements order.App.
 func (a app) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
+	if len(a.n.others()) == 0 {
+		return order.Ordered{}, fmt.Errorf("%w: the index is older than the orderer's log", layout.ErrDamaged)
+	}
 	for {
 		for peer, err := range a.n.catchUpFromPeers(ctx) {
 			if err != nil {
@@ -52,7 +55,7 @@ func (a app) Fetch(ctx context.Context, atLeast uint64) (order.Ordered, error) {
 // catchUpOnce fetches everything that is final at the reachable peers. The node calls it before it starts the orderer,
 // because verifying a proof is cheaper than executing blocks. The orderer delivers whatever is still missing.
 func (n *Node) catchUpOnce(ctx context.Context) {
-	if n.exchange == nil || n.diverged.Load() {
+	if n.diverged.Load() {
 		return
 	}
 	for peer, err := range n.catchUpFromPeers(ctx) {
@@ -75,7 +78,7 @@ type standstill struct {
 // nothing. A dishonest leader may withhold blocks from this member only. It runs on the loop, once per tick.
 func (n *Node) catchUpIfStalled() {
 	now, size := n.cfg.Now(), n.machine.Final().Size()
-	if n.exchange == nil || size != n.standstill.size || !n.machine.Overtaken() {
+	if size != n.standstill.size || !n.machine.Overtaken() {
 		n.standstill = standstill{size, now}
 		return
 	}

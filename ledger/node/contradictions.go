@@ -15,7 +15,7 @@ import (
 // processEvidence completes the stored evidence, and sends proofs of equivocation to the other members. After a restart
 // the node processes all evidence again. It runs on the loop, once per tick, and works in a goroutine of its own.
 func (n *Node) processEvidence() {
-	if n.exchange == nil || !n.warning.CompareAndSwap(false, true) {
+	if !n.warning.CompareAndSwap(false, true) {
 		return
 	}
 	n.views.Add(1) // Close waits for this goroutine

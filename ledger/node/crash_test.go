@@ -242,9 +242,11 @@ func faultAt(t *testing.T, k int, persisted bool) bool {
 	mustInit(t, c, mem)
 	hook := &ledgertest.HookFS{FS: mem}
 	count, hit := 0, false
+	var opened atomic.Bool
 	fault := func(op ledgertest.Op) error {
-		// Pebble exits the process if a write fails. TestCrashEverywhere covers that case.
-		if strings.Contains(op.Path, "/index") {
+		// Pebble exits the process if a write fails, and so does Raft if it cannot store a new term. TestCrashEverywhere
+		// covers those cases.
+		if strings.Contains(op.Path, "/index") || strings.HasSuffix(op.Path, "raft.db") && !opened.Load() {
 			return nil
 		}
 		if count++; count == k {
@@ -261,6 +263,7 @@ func faultAt(t *testing.T, k int, persisted bool) bool {
 	o := &nodetest.Oracle{C: c}
 	n, err := node.Open(t.Context(), nodetest.Config(c, hook, &ledgertest.Clock{}))
 	if err == nil {
+		opened.Store(true)
 		_ = nodetest.Run(t.Context(), n, workload(c)[:4], func(a nodetest.Acked, h ledger.Head) {
 			o.Acked = append(o.Acked, a)
 			if err := o.See(h); err != nil {
@@ -282,7 +285,7 @@ func TestFailureReportsDiskError(t *testing.T) {
 	mustInit(t, c, mem)
 	var broken atomic.Bool
 	hook := &ledgertest.HookFS{FS: mem, Before: func(op ledgertest.Op) error {
-		if broken.Load() && strings.HasSuffix(op.Path, "signer.tmp") {
+		if broken.Load() && strings.HasSuffix(op.Path, "signer") {
 			return errInjected
 		}
 		return nil
@@ -316,7 +319,7 @@ func TestDiskHangs(t *testing.T) {
 	var hangs atomic.Bool
 	reached, release := make(chan struct{}), make(chan struct{})
 	hook := &ledgertest.HookFS{FS: mem, Before: func(op ledgertest.Op) error {
-		if strings.HasSuffix(op.Path, "signer.tmp") && hangs.CompareAndSwap(true, false) {
+		if strings.HasSuffix(op.Path, "signer") && hangs.CompareAndSwap(true, false) {
 			close(reached)
 			<-release
 		}

@@ -103,9 +103,7 @@ func (n *Node) perform(o commit.Output) (commit.Input, error) {
 		}
 		return s, nil
 	case commit.Release:
-		if n.exchange != nil {
-			n.exchange.release(o.Signed)
-		}
+		n.exchange.release(o.Signed)
 		return nil, nil
 	case commit.Finalise:
 		return n.finalise(o)

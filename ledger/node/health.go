@@ -39,8 +39,7 @@ func (n *Node) Health(ctx context.Context) (wire.Health, error) {
 	}
 	h.Member, h.Orderer = n.cfg.Member, wire.OrdererStatus(n.engine().Status())
 	switch {
-	case n.exchange == nil:
-	case h.Recovery.Votes && h.Recovery.ToleratesFault:
+	case h.Recovery.ToleratesFault:
 		h.Orderer.Tolerates += "; recovers from a dishonest leader by opening a new log"
 	default:
 		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
@@ -101,9 +100,9 @@ func (n *Node) loopHealth() (h wire.Health) {
 	}
 	if h.Recovery.Sealed {
 		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and opened the next log", h.Recovery.Log)
-		if !h.Recovery.Votes && n.removedAt.IsZero() { // the others can no longer seal the log, and they need this member
-			h.Error = fmt.Sprintf("this member has sealed log %d, but after a membership change that log needs every member; wipe this node's directory and recover the member", h.Recovery.Log)
-		}
+	}
+	if n.cfg.Listen == nil && len(n.others()) > 0 {
+		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers and peers"
 	}
 	if h.Halted = n.haltReport(); h.Halted != nil {
 		h.Error = h.Halted.String()
@@ -114,7 +113,7 @@ func (n *Node) loopHealth() (h wire.Health) {
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.
 func (n *Node) recovery() wire.RecoveryHealth {
 	r := n.machine.Recovery()
-	out := wire.RecoveryHealth{Log: n.machine.Log(), Votes: r.Votes, ToleratesFault: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
+	out := wire.RecoveryHealth{Log: n.machine.Log(), ToleratesFault: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > n.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
 	for _, m := range n.members().Members {
 		if log, ok := r.Wants[n.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log

@@ -110,9 +110,6 @@ func (w *idleWatch) tick(now time.Time, l leadership) (due []overdue) {
 
 // watchLeader starts a round for each overdue transaction that needs one. It runs on the loop, once per tick.
 func (n *Node) watchLeader() {
-	if n.exchange == nil {
-		return
-	}
 	l := leadership{leader: n.leaderView().leader, height: n.machine.Head().Channel().Height,
 		busy: n.machine.Pending() > 0, apart: n.machine.Apart()}
 	for _, x := range n.idle.tick(n.cfg.Now(), l) {

@@ -104,9 +104,6 @@ func (n *Node) refreshMembership() error {
 
 // follow switches the connections and outboxes to a new member set. The ordering engine polls for the change itself.
 func (n *Node) follow(s *membership) error {
-	if n.exchange == nil {
-		return nil
-	}
 	if s.newest.Number == s.set.Number {
 		switch err := n.cfg.Network.Follow(s.set, s.before); {
 		// The node keeps its old TLS key and still cosigns; Health reports the missing key.
@@ -127,9 +124,6 @@ func (n *Node) follow(s *membership) error {
 // connectPendingMembers lets the members that a non-final block would add use the exchange, while the next log may need
 // them. It runs on the loop.
 func (n *Node) connectPendingMembers() {
-	if n.exchange == nil {
-		return
-	}
 	incoming := n.machine.IncomingMembers()
 	if incoming == n.pendingSet {
 		return

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -189,4 +192,40 @@ func memberNames(m *ledger.MemberSet) (out []string) {
 		out = append(out, x.Name)
 	}
 	return out
+}
+
+// TestOneMemberGrows adds a second member to a ledger of one, and then removes the first. Everything that was published
+// stays in the log.
+func TestOneMemberGrows(t *testing.T) {
+	t.Parallel()
+	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 12, 1, "ca-b"), t: t, ctx: testContext(t)}
+	c.Start("ca-a")
+	certificates := map[uint64][]byte{}
+	publish := func(member string) {
+		nonce := uint64(len(certificates))
+		der := c.C.Device(fmt.Sprint("ACME-", nonce), "acme-cells.example", 0)
+		tx := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")
+		certificates[c.submitOne(member, tx)] = der
+	}
+	check := func(set *ledger.MemberSet) {
+		for index, der := range certificates {
+			receipt := testkit.Must(c.Node("ca-b").Receipt(c.ctx, index))
+			status := testkit.Must(c.Node("ca-b").Status(c.ctx, index))
+			testkit.Must(verify.StatusOf(set.Policy(0), status.Proof, receipt, der))
+		}
+	}
+	publish("ca-a")
+	two := c.changeMembers("ca-a", c.C.Joins("ca-b"))
+	c.Start("ca-b")
+	publish("ca-a")
+	publish("ca-b")
+	check(two)
+
+	one := c.changeMembers("ca-b", ledgertest.Leaves("ca-a"))
+	publish("ca-b")
+	c.Stop("ca-a")
+	c.Stop("ca-b")
+	c.Start("ca-b")
+	publish("ca-b")
+	check(one)
 }

@@ -61,13 +61,14 @@ type Config struct {
 	// sign.
 	More []MemberKeys
 
-	Now     func() time.Time // the clock; required
-	Log     *slog.Logger     // required
-	Segment int64            // size in bytes at which the local orderer starts a new file; default 16 MiB
+	Now func() time.Time // the clock; required
+	Log *slog.Logger     // required
 
-	// Network and Listen are nil in a single-member consortium.
+	// Storage opens Raft's stores. It is required only if FS is not the real disk.
+	Storage func(dir string) (order.Storage, error)
+
 	Network *peer.Network // connections to the other members; the node serves and closes it
-	Listen  net.Listener  // listener for peers
+	Listen  net.Listener  // listener for peers; a sole member needs none
 	// Heartbeat is how long a member waits without hearing from the leader before it starts an election. The default is
 	// 1 s.
 	Heartbeat time.Duration
@@ -168,7 +169,6 @@ type Node struct {
 	// one of those causes is then never blamed on a transaction.
 	lastAttempt sync.RWMutex
 
-	// exchange and serving are nil in a single-member consortium.
 	exchange *exchange
 	serving  *http.Server
 	running  context.Context // ends when the node closes
@@ -248,11 +248,11 @@ type answer struct {
 
 // Open starts a node on an initialised directory (step 11 of the commit path).
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	if err := cfg.Engines.Check(); err != nil {
-		return nil, fmt.Errorf("opening %s: %w", cfg.Dir, err)
-	}
 	if err := checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)); err != nil {
 		return nil, err
+	}
+	if err := cfg.Engines.Check(); err != nil {
+		return nil, fmt.Errorf("opening %s: %w", cfg.Dir, err)
 	}
 	if cfg.Resign == 0 {
 		cfg.Resign = 30 * time.Second
@@ -419,9 +419,6 @@ func (n *Node) wakeProposer() {
 
 // pollIfStuck asks the peers for their cosignatures when a block is still not final one tick later.
 func (n *Node) pollIfStuck() {
-	if n.exchange == nil {
-		return
-	}
 	waiting := uint64(0)
 	if n.machine.Pending() > 0 {
 		waiting = n.machine.Final().Channel().Height + 1

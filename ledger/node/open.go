@@ -115,13 +115,14 @@ func (n *Node) open(ctx context.Context) error {
 	if n.cfg.Replica != nil {
 		return n.openReplica()
 	}
+	if n.cfg.Network == nil {
+		return errors.New("a member requires a peer network")
+	}
 	st, f, err := n.openDirectory()
 	if err != nil {
 		return err
 	}
-	if len(n.members().Members) > 1 && n.cfg.Network != nil {
-		n.exchange = newExchange(n)
-	}
+	n.exchange = newExchange(n)
 	var begun []*ledger.Block
 	if n.opened, begun, err = n.readOpened(); err != nil {
 		return err
@@ -143,7 +144,7 @@ func (n *Node) open(ctx context.Context) error {
 		return err
 	}
 	// A recovering member may have only the keys of a later member set, and may start before that set can be confirmed.
-	for n.exchange != nil && n.rejoins && n.discoverMemberSets(ctx) && n.haveKeys() != nil {
+	for n.rejoins && n.discoverMemberSets(ctx) && n.haveKeys() != nil {
 		if !sleep(ctx, catchUpPause, nil) {
 			return ctx.Err()
 		}
@@ -173,11 +174,7 @@ func (n *Node) open(ctx context.Context) error {
 	n.logHalt()
 	n.looping = true
 	go n.loop()
-	if n.exchange != nil {
-		n.startPeers()
-	} else if len(n.members().Members) > 1 {
-		return errors.New("a consortium with several members requires a peer network")
-	}
+	n.startPeers()
 	// The node already serves peers, so members that start together can answer each other. It has signed nothing yet.
 	known := &rollbackCheck{n: n, own: remembered, heard: map[string]bool{}}
 	enough, err := known.ask(ctx)
@@ -230,9 +227,7 @@ func (n *Node) startSigning(ctx context.Context, begun []*ledger.Block) error {
 	if err := n.failed(); err != nil {
 		return err
 	}
-	if n.exchange != nil {
-		n.exchange.wg.Go(func() { n.awaitAdmission(n.running) })
-	}
+	n.exchange.wg.Go(func() { n.awaitAdmission(n.running) })
 	return n.order(ctx)
 }
 
@@ -361,9 +356,7 @@ func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Sign
 		return err
 	}
 	n.machine = machine
-	if n.exchange != nil {
-		n.exchange.setWant(nil) // a new machine has not asked to seal anything
-	}
+	n.exchange.setWant(nil) // a new machine has not asked to seal anything
 	n.storeCosignTimes()
 	if err := n.refreshMembership(); err != nil {
 		return err

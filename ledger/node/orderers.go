@@ -255,8 +255,7 @@ func (n *Node) avoidLeader(leader string) {
 	n.outgoing = n.outgoing[max(0, len(n.outgoing)-(len(set.Members)-int(set.Quorum))):]
 }
 
-// newOrdering creates the engine for a log and the order.App to start it with. The engine is order.Local for a single
-// member and order.Raft otherwise.
+// newOrdering creates the engine for a log and the order.App to start it with.
 func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.App, error) {
 	from, err := onLoop(ctx, n, func() (origin, error) { return n.originOf(log) })
 	if err != nil {
@@ -269,13 +268,6 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	var start order.App = app{n: n, log: log, start: from.start}
 	if n.cfg.orders != nil {
 		start = n.cfg.orders(start)
-	}
-	if n.exchange == nil {
-		cfg := order.LocalConfig{FS: n.cfg.FS, Dir: dir, Log: n.cfg.Log, Rotate: n.cfg.Segment, Pool: pool, Failed: failed}
-		if n.continued.Size > 0 {
-			cfg.LostAbove = &n.continued.Start.Height
-		}
-		return &ordering{log: log, engine: order.NewLocal(cfg)}, start, nil
 	}
 	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
 		return nil, nil, err
@@ -291,7 +283,8 @@ func (n *Node) newOrdering(ctx context.Context, log uint64) (*ordering, order.Ap
 	if n.cfg.dial != nil {
 		dial = n.cfg.dial(log, dial)
 	}
-	r := order.NewRaft(order.RaftConfig{Dir: dir, Self: n.cfg.Member, Members: memberNames(from.members), Quorum: int(from.members.Quorum),
+	r := order.NewRaft(order.RaftConfig{Dir: dir, Storage: n.cfg.Storage,
+		Self: n.cfg.Member, Members: memberNames(from.members), Quorum: int(from.members.Quorum),
 		Now: n.engineMembers, Known: n.engineKnown, Listen: n.cfg.Network.Streams(protocol), Dial: dial,
 		Forward: n.exchange.forward, Position: n.exchange.position(log), Banned: n.isBannedMember, Outgoing: n.outgoing, Pool: pool, Log: n.cfg.Log, Failed: failed, Rejoin: rejoin,
 		Heartbeat: n.cfg.Heartbeat, Snapshot: n.cfg.Entries})
@@ -303,10 +296,12 @@ func (n *Node) startPeers() {
 	n.serving = n.cfg.Network.ServeHTTP(n.peerHandler())
 	requests := n.cfg.Network.Streams(peer.Exchange)
 	n.exchange.wg.Go(func() { _ = n.serving.Serve(requests) })
-	n.exchange.wg.Go(func() {
-		if err := n.cfg.Network.Serve(n.cfg.Listen); err != nil {
-			_ = n.fail(fmt.Errorf("listening for peers: %w", err))
-		}
-	})
+	if n.cfg.Listen != nil {
+		n.exchange.wg.Go(func() {
+			if err := n.cfg.Network.Serve(n.cfg.Listen); err != nil {
+				_ = n.fail(fmt.Errorf("listening for peers: %w", err))
+			}
+		})
+	}
 	n.exchange.start(n.running)
 }

@@ -211,8 +211,6 @@ func (r *Rebuilt) CheckApproval(tx *ledger.Parsed) error {
 // Seal creates a signer memory in which the member has sealed all logs below the given one, at the newest position. The
 // node then never signs in those logs again, so it need not know what it signed there. The caller must have checked
 // that a quorum approved r.Plan(log), and that the member has signed nothing in that log.
-//
-// The only member of a channel has no later log, and passes the open one. It may then contradict its lost signatures.
 func (r *Rebuilt) Seal(log uint64) error {
 	cfg := r.n.cfg
 	applied := layout.AppliedPlan{Plan: r.Plan(log), Blocks: r.blocks}

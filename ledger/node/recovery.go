@@ -46,9 +46,7 @@ func (n *Node) proposeOpening(o *ledger.Opening) (commit.Input, error) {
 
 // broadcast sends a bundle to every peer.
 func (n *Node) broadcast(b bundle) {
-	if n.exchange != nil {
-		n.exchange.broadcast(b)
-	}
+	n.exchange.broadcast(b)
 }
 
 // stalled identifies a log that this member wanted sealed, and its leader at that time.
@@ -80,9 +78,6 @@ func (n *Node) announceWant(o commit.Want) {
 	} else {
 		n.cfg.Log.Error("STUCK: this member requests sealing the log; a new log opens if a quorum agrees", "log", o.Log)
 	}
-	if n.exchange == nil {
-		return
-	}
 	if o.None {
 		n.exchange.setWant(nil)
 	} else {
@@ -94,9 +89,7 @@ func (n *Node) announceWant(o commit.Want) {
 // tick returns the periodic input for the commit machine.
 func (n *Node) tick() commit.Tick {
 	t := commit.Tick{Heard: 1, Halted: n.halted()}
-	if n.exchange != nil {
-		t.Heard += n.exchange.countReachable(n.members(), n.cfg.Now())
-	}
+	t.Heard += n.exchange.countReachable(n.members(), n.cfg.Now())
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, ws := range n.waiters {
@@ -108,7 +101,7 @@ func (n *Node) tick() commit.Tick {
 // fetchMissingBlock starts fetching a block that a quorum voted for and that this member lacks. Only one fetch runs at
 // a time.
 func (n *Node) fetchMissingBlock(o commit.FetchBlock) {
-	if n.exchange == nil || n.fetchingBlock {
+	if n.fetchingBlock {
 		return // the machine will ask again
 	}
 	n.fetchingBlock = true

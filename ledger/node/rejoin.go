@@ -28,8 +28,13 @@ import (
 // recoverMemory asks the peers for this member's newest cosignature, and retries until a quorum has answered. It
 // returns nil if they know none. It also raises n.minSignSize and n.votedTo.
 func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
-	if n.exchange == nil {
-		return nil, errors.New("the only member of a consortium cannot recover: it has no peers that know what it signed; use quorate node continue plan")
+	if len(n.others()) == 0 {
+		const alone = "the only member of a consortium cannot recover: it has no peers that know what it signed; " +
+			"use quorate node continue plan"
+		if len(n.cfg.Network.Addressed()) == 0 {
+			return nil, errors.New(alone)
+		}
+		n.cfg.Log.Warn("waiting for a peer to show that other members have joined", "otherwise", alone)
 	}
 	heard, reported := map[string]bool{}, map[string]string{}
 	var newest *commit.Signed
@@ -68,7 +73,7 @@ func (n *Node) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			}
 		}
 		// Peers forget cosignatures when they restart, so the member also signs nothing below their final size.
-		if n.membership.Load().enough(heard) {
+		if len(heard) > 0 && n.membership.Load().enough(heard) {
 			n.minSignSize = max(n.minSignSize, n.heads.size())
 			return newest, nil
 		}
@@ -97,7 +102,7 @@ type rollbackCheck struct {
 func (r *rollbackCheck) ask(ctx context.Context) (enough bool, err error) {
 	n := r.n
 	// A recovering member has already asked, and a diverged one never signs.
-	if n.exchange == nil || n.rejoins || n.diverged.Load() {
+	if n.rejoins || n.diverged.Load() {
 		return true, nil
 	}
 	for _, peer := range n.others() {

@@ -17,9 +17,6 @@ import (
 // broadcastRevocation sends a revocation to every other member. Each records it as pending and submits it to the
 // orderer.
 func (n *Node) broadcastRevocation(raw []byte) {
-	if n.exchange == nil {
-		return
-	}
 	for _, peer := range n.others() {
 		n.exchange.wg.Go(func() { n.sendRevocations(peer, raw) })
 	}
@@ -28,7 +25,7 @@ func (n *Node) broadcastRevocation(raw []byte) {
 // rebroadcastRevocations resends revocations that have been pending for a long time. A member may have been offline, or
 // may have received the revocation before it knew the certificate.
 func (n *Node) rebroadcastRevocations(raws [][]byte) {
-	if n.exchange == nil || len(raws) == 0 || !n.resending.CompareAndSwap(false, true) {
+	if len(raws) == 0 || !n.resending.CompareAndSwap(false, true) {
 		return
 	}
 	n.views.Add(1) // Close waits for this goroutine

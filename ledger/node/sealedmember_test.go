@@ -68,7 +68,7 @@ func TestSealedMemberBecomesNeeded(t *testing.T) {
 	c.changeMembers("ca-a", ledgertest.Leaves("ca-d"))
 	c.publish("ca-a", 1)
 	c.publish("ca-b", 1)
-	if h, err := c.Node("ca-b").Health(c.ctx); err != nil || h.Recovery.Sealed || h.Recovery.Log == 0 || !h.Recovery.Votes {
+	if h, err := c.Node("ca-b").Health(c.ctx); err != nil || h.Recovery.Sealed || h.Recovery.Log == 0 {
 		t.Errorf("ca-b is not active in a later log: %+v, %v", h.Recovery, err)
 	}
 }

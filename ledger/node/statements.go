@@ -128,10 +128,8 @@ func (n *Node) sendStatement(raw []byte) {
 	ctx, cancel := context.WithTimeout(n.running, peerPostTimeout)
 	defer cancel()
 	var sends sync.WaitGroup
-	if n.exchange != nil {
-		for _, peer := range n.others() {
-			sends.Go(func() { _ = n.exchange.forward(ctx, peer, raw) })
-		}
+	for _, peer := range n.others() {
+		sends.Go(func() { _ = n.exchange.forward(ctx, peer, raw) })
 	}
 	_ = n.engine().Submit(ctx, raw)
 	sends.Wait()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"time"
 
@@ -13,6 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/order/ordertest"
+	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
@@ -23,10 +24,15 @@ import (
 // Config returns the configuration of member ca-a's node on the given file system. The node ticks only once an hour, so
 // timers do not affect a test.
 func Config(c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock) node.Config {
+	log := slog.New(slog.DiscardHandler)
+	network, err := peer.New(peer.Config{Members: c.Set, Self: "ca-a", Key: c.Key("ca-a/tls"), Now: clock.Now, Log: log})
+	if err != nil {
+		panic(err)
+	}
 	return node.Config{FS: fs, Dir: "node", Engines: policies.NewEngines(),
 		Genesis: c.Genesis, Member: "ca-a", LogKey: c.Key("ca-a/log"),
 		CosigningKey: c.Key("ca-a/cosigning"), BlockKey: c.Key("ca-a/block"), Now: clock.Now,
-		Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Tick: time.Hour, Segment: 2000}
+		Log: log, Tick: time.Hour, Network: network, Storage: ordertest.StorageOn(fs)}
 }
 
 // Acked is a submission that a node acknowledged, with its result and the certificate of each operation.

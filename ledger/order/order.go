@@ -1,5 +1,5 @@
-// Package order puts the blocks of one channel into a single sequence. It defines the Orderer interface and two
-// engines: Local for a single member, and Raft for several. No other package imports a consensus library.
+// Package order puts the blocks of one channel into a single sequence. It defines the Orderer interface and its
+// engine, Raft, which serves any number of members. No other package imports a consensus library.
 //
 // An engine neither executes nor cosigns blocks. Its terms, node ids and configuration stay internal, except for the
 // view in each block header. An engine must never deliver two blocks for the same height and view. After a crash, it

@@ -9,20 +9,17 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 
 	"github.com/quorate-pki/quorate/ledger"
 )
 
 // RaftConfig configures the Raft engine.
 type RaftConfig struct {
-	Dir     string   // the engine's own directory; must be on a real disk, because the store uses mmap
+	Dir     string   // the engine's own directory
 	Self    string   // this member's name
 	Members []string // names of the initial members, in the same order at every member
 	// Quorum is the number of cosignatures that make a block final. The number of tolerated faults depends on it. The
@@ -46,6 +43,9 @@ type RaftConfig struct {
 	// Position calls another member's Raft.Position, and must authenticate that member. It is required if there are
 	// several members, because a snapshot is installed only if enough of them confirm it.
 	Position func(ctx context.Context, member string, index uint64) (Position, error)
+
+	// Storage opens the engine's stores in Dir. The default needs a real disk, because its database uses mmap.
+	Storage func(dir string) (Storage, error)
 
 	Pool   PoolConfig
 	Log    *slog.Logger
@@ -73,7 +73,7 @@ type RaftConfig struct {
 	commitTimeout time.Duration // the library's CommitTimeout, which tests raise; zero keeps the library's default
 }
 
-// Raft is the ordering engine for several members, based on hashicorp/raft. It tolerates crashes of fewer than half of
+// Raft is the ordering engine, based on hashicorp/raft. It tolerates crashes of fewer than half of
 // the members. A dishonest leader can halt it but can do nothing worse, because cosignatures, not Raft, decide what is
 // final.
 //
@@ -82,14 +82,15 @@ type Raft struct {
 	cfg       RaftConfig
 	pool      *Pool
 	app       App
-	store     *raftboltdb.BoltStore
+	storage   Storage
 	logs      raft.LogStore
-	snapshots raft.SnapshotStore
 	history   logHistory
 	transport *transport
 	raft      *raft.Raft
 	notify    chan bool
 	ordered   chan struct{}   // signals that a block is committed and about to be delivered
+	settled   chan struct{}   // closed once this member has led and delivered its whole log, or has failed
+	settle    func()          // closes settled
 	ctx       context.Context // ends with Close
 	cancel    context.CancelFunc
 	leading   sync.WaitGroup
@@ -132,6 +133,8 @@ func NewRaft(cfg RaftConfig) *Raft {
 		cfg.Quorum = len(cfg.Members)/2 + 1
 	}
 	r := &Raft{cfg: cfg, pool: NewPool(cfg.Pool), notify: make(chan bool), ordered: make(chan struct{}, 1), fetching: make(chan struct{}, 1)}
+	r.settled = make(chan struct{})
+	r.settle = sync.OnceFunc(func() { close(r.settled) })
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -139,7 +142,7 @@ func NewRaft(cfg RaftConfig) *Raft {
 var _ Orderer = (*Raft)(nil)
 
 // Start implements Orderer. It can be called only once. It returns as soon as the engine runs, without waiting for a
-// leader.
+// leader. The only member of a channel needs nobody else, so its Start returns once it leads and has delivered its log.
 func (r *Raft) Start(ctx context.Context, app App) error {
 	r.mu.Lock()
 	if r.started || r.stopped {
@@ -157,7 +160,19 @@ func (r *Raft) Start(ctx context.Context, app App) error {
 	r.leading.Go(r.monitorFitness)
 	r.leading.Go(r.followMembers)
 	r.leading.Go(func() { r.runRotation(r.ctx) })
-	return nil
+	if names, _ := r.now(); len(names) > 1 || !r.soleVoter() {
+		return nil
+	}
+	select {
+	case <-r.settled:
+	case <-r.ctx.Done():
+		return ErrStopped
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.err
 }
 
 // cancelUnlessStarted interrupts a Start that is still waiting for peers.
@@ -178,20 +193,22 @@ func (r *Raft) start() error {
 	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
+	c.ShutdownOnRemove = false // Only the first Shutdown waits for the library, and Close must be that one.
 	c.NotifyCh = r.notify
 	if r.cfg.commitTimeout != 0 {
 		c.CommitTimeout = r.cfg.commitTimeout
 	}
 	c.Logger = newEngineLog(r.ctx, r.cfg.Log, time.Now)
 	var err error
-	if r.store, err = openBolt(r.cfg.Dir); err != nil {
+	if r.cfg.Storage != nil {
+		r.storage, err = r.cfg.Storage(r.cfg.Dir)
+	} else {
+		r.storage, err = openStorage(r.cfg.Dir, c.Logger)
+	}
+	if err != nil {
 		return err
 	}
-	r.snapshots, err = raft.NewFileSnapshotStoreWithLogger(r.cfg.Dir, 2, c.Logger)
-	if err != nil {
-		return fmt.Errorf("opening the snapshots: %w", err)
-	}
-	cache, err := raft.NewLogCache(cachedLogs, pieces{r.store})
+	cache, err := raft.NewLogCache(cachedLogs, r.storage.Logs)
 	if err != nil {
 		return err
 	}
@@ -201,49 +218,30 @@ func (r *Raft) start() error {
 	for _, m := range r.cfg.Members {
 		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 	}
-	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.snapshots), vet{initial: raft.EncodeConfiguration(servers), known: r.known, term: r.term, leader: r.leader,
+	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.storage.Snapshots), vet{initial: raft.EncodeConfiguration(servers), known: r.known, term: r.term, leader: r.leader,
 		applied: r.applied, tail: max(8*r.cfg.Snapshot, minTail), checkFinalKept: r.checkFinalKept, block: r.validate}, r.vetSnapshot, c.Logger)
 	r.transport.exclude(r.cfg.Outgoing)
 	// A member that has lost its log must be muted before the library can vote.
 	if err := r.mute(); err != nil {
 		return err
 	}
-	known, err := raft.HasExistingState(logs, r.store, r.snapshots)
+	fresh, err := r.bootstrap(c, servers)
 	if err != nil {
-		return fmt.Errorf("reading the stored state: %w", err)
+		return fmt.Errorf("writing the initial configuration: %w", err)
 	}
-	if !known && slices.Contains(r.cfg.Members, r.cfg.Self) {
-		// All initial members bootstrap with the same list, which comes from the genesis block. Members that join later
-		// get the configuration from the log.
-		if err := raft.BootstrapCluster(c, logs, r.store, r.snapshots, r.transport, servers); err != nil {
-			return fmt.Errorf("writing the initial configuration: %w", err)
-		}
-	}
-	engine, err := raft.NewRaft(c, fsm{r}, logs, r.store, r.snapshots, r.transport)
+	engine, err := raft.NewRaft(c, fsm{r}, logs, checkedVotes{r.storage.Votes, &r.transport.mute}, r.storage.Snapshots, r.transport)
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	r.raft = engine
 	r.mu.Unlock()
-	if !known && slices.Index(r.cfg.Members, r.cfg.Self) == 0 {
+	if r.soleVoter() {
+		r.leading.Go(func() { r.campaign(r.ctx) })
+	} else if fresh && r.cfg.Members[0] == r.cfg.Self {
 		r.leading.Go(r.startFirstElection)
 	}
 	return nil
-}
-
-// openBolt opens and syncs the store for entries, terms and votes. The previous process may have left writes that are
-// not yet durable, and the library acknowledges stored entries without writing them again.
-func openBolt(dir string) (*raftboltdb.BoltStore, error) {
-	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"),
-		BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
-	if err != nil {
-		return nil, err
-	}
-	if err := store.Sync(); err != nil {
-		return nil, errors.Join(err, store.Close())
-	}
-	return store, nil
 }
 
 // mute keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which this
@@ -351,6 +349,7 @@ func (r *Raft) fail(err error) {
 	if r.cfg.Failed != nil {
 		r.cfg.Failed(err)
 	}
+	r.settle()
 }
 
 // Close implements Orderer. A leader first transfers its leadership, so that the others need not wait for a timeout.
@@ -367,7 +366,7 @@ func (r *Raft) end(handOn bool) error {
 	if again {
 		return nil
 	}
-	if handOn && engine != nil && len(r.cfg.Members) > 1 {
+	if handOn && engine != nil {
 		handed := make(chan struct{})
 		go func() {
 			defer close(handed)
@@ -387,8 +386,8 @@ func (r *Raft) end(handOn bool) error {
 	if r.transport != nil {
 		errs = append(errs, r.transport.Close())
 	}
-	if r.store != nil {
-		errs = append(errs, r.store.Close())
+	if r.storage.Close != nil {
+		errs = append(errs, r.storage.Close())
 	}
 	return errors.Join(errs...)
 }

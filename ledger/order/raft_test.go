@@ -16,8 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -41,29 +39,6 @@ func poll(ctx context.Context, condition func() bool) error {
 	return nil
 }
 
-// soloRaft is a single-member Raft engine whose Start waits until it leads, as the suite expects.
-type soloRaft struct{ *order.Raft }
-
-func (a soloRaft) Start(ctx context.Context, app order.App) error {
-	if err := a.Raft.Start(ctx, app); err != nil {
-		return err
-	}
-	return poll(ctx, func() bool { return a.Status().Leader == "ca-a" })
-}
-
-// TestRaftAlone runs the conformance suite on a single-member Raft engine. Raft needs a real disk, so each of the
-// suite's file systems maps to a directory.
-func TestRaftAlone(t *testing.T) {
-	dirs := map[vfs.FS]string{}
-	ordertest.Suite(t, func(fs vfs.FS, pool order.PoolConfig) order.Orderer {
-		if dirs[fs] == "" {
-			dirs[fs] = t.TempDir()
-		}
-		return soloRaft{order.NewRaft(order.RaftConfig{Dir: dirs[fs], Self: "ca-a", Members: []string{"ca-a"}, Pool: pool,
-			Log: slog.New(slog.DiscardHandler), Heartbeat: heartbeat})}
-	})
-}
-
 // TestRaftCloseEarly checks that Close stops an engine whose first redelivery is blocked. Several goroutines race to
 // see the shutdown, so the test runs many rounds.
 func TestRaftCloseEarly(t *testing.T) {
@@ -75,8 +50,8 @@ func TestRaftCloseEarly(t *testing.T) {
 	app.Lag = 3
 	raw, id := ordertest.Tx(cons, 1)
 	for round := range 20 {
-		e := soloRaft{order.NewRaft(order.RaftConfig{Dir: dir, Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
-			Heartbeat: heartbeat, Pool: order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }}})}
+		e := order.NewRaft(order.RaftConfig{Dir: dir, Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
+			Heartbeat: heartbeat, Pool: order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }}})
 		begun := make(chan struct{})
 		blocked := sync.OnceFunc(func() { close(begun) })
 		if round > 0 {
@@ -89,13 +64,15 @@ func TestRaftCloseEarly(t *testing.T) {
 				return ctx.Err()
 			}
 		}
-		err := e.Start(ctx, app)
-		if err == nil && round == 0 {
-			if err = e.Submit(ctx, raw); err == nil {
-				err = app.Wait(ctx, ordertest.Seen(id))
+		var err error
+		if round == 0 {
+			err = errors.Join(e.Start(ctx, app), e.Submit(ctx, raw), app.Wait(ctx, ordertest.Seen(id)))
+		} else {
+			starting, giveUp := context.WithCancel(ctx)
+			go func() { <-begun; giveUp() }()
+			if err := e.Start(starting, app); !errors.Is(err, context.Canceled) {
+				t.Errorf("Start returned %v before it had delivered the log", err)
 			}
-		} else if err == nil {
-			<-begun
 		}
 		if err := errors.Join(err, e.Close(), app.Check()); err != nil {
 			t.Fatalf("round %d: %v", round, err)

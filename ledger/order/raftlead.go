@@ -3,6 +3,7 @@ package order
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,12 +42,22 @@ func (r *Raft) startFirstElection() {
 	if r.transport.mute.Load() || r.fit() != nil || r.term() > bootstrapTerm {
 		return
 	}
+	r.campaign(r.ctx)
+}
+
+// soleVoter reports whether this member wins an election with its own vote.
+func (r *Raft) soleVoter() bool {
+	return slices.Equal(r.voters(), []string{r.cfg.Self}) && !r.transport.mute.Load()
+}
+
+// campaign makes this member a candidate for the next term at once.
+func (r *Raft) campaign(ctx context.Context) {
 	self := []byte(r.cfg.Self)
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
 	select {
 	case r.transport.in <- raft.RPC{
 		Command: &raft.TimeoutNowRequest{RPCHeader: header}, RespChan: make(chan raft.RPCResponse, 1)}:
-	case <-r.ctx.Done():
+	case <-ctx.Done():
 	}
 }
 
@@ -92,6 +103,9 @@ func (r *Raft) lead(ctx context.Context) {
 	if err == nil && r.raft.CurrentTerm() != term {
 		return // the library sends a separate notification for the new term
 	}
+	if err == nil {
+		r.settle()
+	}
 	for err == nil {
 		txs := r.pool.Take(ctx, blockBytes, blockTxs)
 		if txs == nil {
@@ -99,7 +113,7 @@ func (r *Raft) lead(ctx context.Context) {
 		}
 		err = r.propose(ctx, term, txs)
 	}
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && !r.removesItself() {
 		r.cfg.Log.Warn("this member is stepping down as leader", "term", term, "err", err)
 		r.resign(ctx)
 	}
@@ -107,8 +121,12 @@ func (r *Raft) lead(ctx context.Context) {
 
 // resign stops sending Raft requests until this member is no longer the leader, and then long enough for the others to
 // elect a new one. If the library is blocked on a hung disk, it would otherwise keep sending heartbeats, and followers
-// would never replace it.
+// would never replace it. Nobody can replace a sole voter, so that one starts the next term itself.
 func (r *Raft) resign(ctx context.Context) {
+	if r.soleVoter() {
+		r.campaign(ctx)
+		return
+	}
 	again := time.NewTicker(r.cfg.Heartbeat)
 	defer again.Stop()
 	for {
@@ -167,9 +185,11 @@ func (r *Raft) commit(ctx context.Context, block []byte) error {
 
 // announceCommit appends a barrier so that followers learn at once that a block is committed. Otherwise they would
 // learn it only with the next entry or after the commit timeout, and the next block may have to wait for their votes on
-// this one.
+// this one. A leader without followers saves that write.
 func (r *Raft) announceCommit() {
-	r.raft.Barrier(r.cfg.Stuck)
+	if len(r.raft.GetConfiguration().Configuration().Servers) > 1 {
+		r.raft.Barrier(r.cfg.Stuck)
+	}
 }
 
 // futureResult returns a channel that receives the future's error. At shutdown the library never completes futures that

@@ -153,12 +153,29 @@ func (r *Raft) awaitRemovals(ctx context.Context) error {
 	}
 }
 
+// voters returns the names of the voters in the newest configuration.
+func (r *Raft) voters() (names []string) {
+	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			names = append(names, string(s.ID))
+		}
+	}
+	return names
+}
+
+// removesItself reports whether this member is leaving, and must lead until it has removed itself. Nobody can dial a
+// removed member for its vote, so one other voter could not win an election.
+func (r *Raft) removesItself() bool {
+	known := r.known()
+	return !slices.Contains(known[len(known)-1], r.cfg.Self) && len(r.voters()) <= 2
+}
+
 // step makes the next configuration change, if one is needed.
 func (r *Raft) step(engine *raft.Raft) error {
 	r.changing.Lock()
 	defer r.changing.Unlock()
 	names, _ := r.now()
-	if !slices.Contains(names, r.cfg.Self) {
+	if !slices.Contains(names, r.cfg.Self) && !r.removesItself() {
 		r.handOver(engine) // the next leader removes this member
 		return nil
 	}
@@ -166,7 +183,10 @@ func (r *Raft) step(engine *raft.Raft) error {
 	if err := f.Error(); err != nil {
 		return err
 	}
-	change := next(f.Configuration().Servers, names, func(name string) bool { return r.transport.progress.get(name)+2*maxEntries >= engine.AppliedIndex() })
+	change := next(f.Configuration().Servers, names, func(name string) bool {
+		stored := r.transport.progress.get(name)
+		return stored > 0 && stored+2*maxEntries >= engine.AppliedIndex()
+	})
 	if change == nil {
 		return nil
 	}

@@ -118,7 +118,7 @@ func (f fsm) Restore(rc io.ReadCloser) error {
 		}
 	}
 	// The library always restores the newest stored snapshot.
-	kept, err := f.r.snapshots.List()
+	kept, err := f.r.storage.Snapshots.List()
 	if err != nil || len(kept) == 0 {
 		return errors.Join(errors.New("the restored snapshot is not in the snapshot store"), err)
 	}

@@ -137,9 +137,6 @@ type validator struct {
 func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 	st := val.fold.st
 	val.fold.activateNextProtocol()
-	if err := val.fold.continueAlone(); err != nil {
-		return nil, err
-	}
 	status, err := val.fold.statusRoot()
 	if err != nil {
 		return nil, err

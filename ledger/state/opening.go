@@ -52,22 +52,13 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
 	f.st.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
 	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
-		c.Continuations = c.Continuations.With(ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()})
+		next := ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()}
+		if set, _ := f.st.Members(); len(set.Members) == 1 { // CheckOpening has read the set.
+			next.Time = uint64(f.head.Time / 1000)
+		}
+		c.Continuations = c.Continuations.With(next)
 	}
 	f.append(raw)
-}
-
-// continueAlone lists the block as a continuation, if its view shows that the channel's only member has lost data.
-func (f *applier) continueAlone() error {
-	c := &f.st.channel
-	if f.head.View < ledger.ContinuationView(c.View) {
-		return nil
-	}
-	set, err := f.st.Members()
-	if err == nil && len(set.Members) == 1 {
-		c.Continuations = c.Continuations.With(ledger.Continuation{Log: c.Log, Size: f.first, Time: uint64(f.head.Time / 1000)})
-	}
-	return err
 }
 
 // openingIn returns the opening that a block's entries begin with, or nil.

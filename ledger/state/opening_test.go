@@ -135,14 +135,6 @@ func TestEpochsListContinuations(t *testing.T) {
 	}
 }
 
-// TestLeaderCannotDeclareALoss checks that a view marks a continuation only in a channel with one member.
-func TestLeaderCannotDeclareALoss(t *testing.T) {
-	e := newEndedLog(t)
-	if e.apply(e.block(nil, ledger.ContinuationView(1))); len(e.head.Channel().Continuations) > 0 {
-		t.Errorf("the state lists %v", e.head.Channel().Continuations)
-	}
-}
-
 // TestNewLogNeedsMatchingOpening checks that a block of another log is invalid without an opening that starts from the
 // current state.
 func TestNewLogNeedsMatchingOpening(t *testing.T) {

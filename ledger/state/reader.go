@@ -204,9 +204,6 @@ func (r *reader) end(e *ledger.Epoch) error {
 		return bad("the payload hash does not match the transactions")
 	}
 	r.activateNextProtocol()
-	if err := r.continueAlone(); err != nil {
-		return err
-	}
 	root, err := r.statusRoot()
 	if err != nil {
 		return err

@@ -47,7 +47,6 @@ type ReplicaHealth struct {
 // RecoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.
 type RecoveryHealth struct {
 	Log            uint64            `json:"log"`                 // number of the open log
-	Votes          bool              `json:"votes"`               // members vote for a block before they cosign it
 	Voted          int               `json:"voted"`               // non-final blocks that this member voted for
 	Certified      uint64            `json:"certified"`           // height up to which a quorum has voted
 	Sealed         bool              `json:"sealed"`              // this member has sealed the log, and the next is not yet open

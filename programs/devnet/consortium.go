@@ -83,9 +83,6 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 			return nil, err
 		}
 	}
-	if len(c.Set.Members) == 1 {
-		return c, nil
-	}
 	for _, m := range c.firstMembers.Members {
 		c.addresses[m.Name] = "" // stays empty for a member that has left
 	}
@@ -158,7 +155,7 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 		err := c.initLateMember(m)
 		var l net.Listener
 		if err == nil {
-			l, err = c.network(m.Name)
+			l, err = c.peerListener(m.Name)
 		}
 		if err != nil {
 			errs[i] = err
@@ -198,19 +195,11 @@ func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*member.M
 	if err := bootstrap.Recover(c.Dir, name, c.GenesisBlock); err != nil {
 		return nil, err
 	}
-	l, err := c.network(name)
+	l, err := c.peerListener(name)
 	if err != nil {
 		return nil, err
 	}
 	return c.startMember(ctx, *c.Set.ByName(name), listen, l)
-}
-
-// network returns a member's peer listener, or nil for a sole member.
-func (c *Consortium) network(name string) (net.Listener, error) {
-	if len(c.Set.Members) == 1 {
-		return nil, nil
-	}
-	return c.peerListener(name)
 }
 
 func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen string, peers net.Listener) (*member.Member, error) {

@@ -63,11 +63,11 @@ type Config struct {
 	Listen string `json:"listen"`
 
 	// ListenPeers is the host:port for the other members, which connect by mutual TLS 1.3 with the keys of the current
-	// member set. A sole member omits it.
+	// member set. A sole member may omit it.
 	ListenPeers string `json:"listen_peers,omitempty"`
 
 	// Peers maps the name of each other member to its peer address. The member's own entry is ignored, so all members
-	// can share one table. A sole member omits it.
+	// can share one table. A sole member may omit it.
 	Peers map[string]string `json:"peers,omitempty"`
 
 	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs. MainChannel is
@@ -175,9 +175,6 @@ func (c *Config) checkMember() error {
 	if !ledger.ValidName(c.Member) {
 		return fmt.Errorf("%q is not a valid member name", c.Member)
 	}
-	if c.SoleMember() && c.Set.Members[0].Name != c.Member {
-		return fmt.Errorf("%q is not among the members %v", c.Member, c.Set.Names())
-	}
 	return nil
 }
 
@@ -234,17 +231,22 @@ func (c *Config) CheckGenesisKeys() error {
 // Name returns the member's name, or "replica".
 func (c *Config) Name() string { return cmp.Or(c.Member, replicaName) }
 
-// SoleMember reports whether the consortium was created with only one member.
-func (c *Config) SoleMember() bool { return len(c.Set.Members) == 1 }
+// SoleMember reports whether the configuration has the address of no other member. The genesis block cannot tell,
+// because members join and leave.
+func (c *Config) SoleMember() bool {
+	for name, address := range c.Peers {
+		if name != c.Member && address != "" {
+			return false
+		}
+	}
+	return true
+}
 
 func (c *Config) checkListenPeers() error {
-	if !c.SoleMember() {
-		return checkPeerAddress(c.ListenPeers)
+	if c.ListenPeers == "" && c.SoleMember() {
+		return nil
 	}
-	if c.ListenPeers != "" {
-		return errors.New("remove it, because the consortium has one member")
-	}
-	return nil
+	return checkPeerAddress(c.ListenPeers)
 }
 
 func (c *Config) checkPeers() error {
@@ -350,7 +352,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		cfg.replica, err = c.openReplica(cfg.Log)
 		return cfg, err
 	}
-	if !c.SoleMember() {
+	if c.ListenPeers != "" {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)
 		}

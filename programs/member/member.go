@@ -40,7 +40,7 @@ type MemberConfig struct {
 	Certificate func(now time.Time, key crypto.Signer) ([]byte, error)
 	ocsp        OCSPConfig
 	Listen      string            // host:port for clients; port 0 picks a free one
-	Peers       net.Listener      // accepts peer connections; nil for a sole member
+	Peers       net.Listener      // accepts peer connections; a sole member needs none
 	Addresses   map[string]string // peer addresses, by member name
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
@@ -109,7 +109,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	return m, nil
 }
 
-// nodeConfig returns the settings of the member's node, with a network if it has peers.
+// nodeConfig returns the settings of the member's node.
 func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, err error) {
 	nc = node.Config{FS: vfs.Default, Dir: cfg.Data, Engines: policies.NewEngines(), Genesis: cfg.GenesisBlock,
 		Now: cfg.Now, Log: cfg.Log}
@@ -121,9 +121,6 @@ func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, e
 	nc.Member, nc.LogKey, nc.CosigningKey, nc.BlockKey = cfg.Name, keys.Log, keys.Cosigning, keys.Block
 	nc.MLDSAKeys = []crypto.Signer{keys.mldsa, next.mldsa}
 	nc.More = []node.MemberKeys{{Log: next.Log, Cosigning: next.Cosigning, Block: next.Block}}
-	if cfg.Peers == nil {
-		return nc, nil
-	}
 	network := peer.Config{Members: initial, Earlier: true, Self: cfg.Name, Key: keys.tls, Addresses: cfg.Addresses,
 		Now: cfg.Now, Log: cfg.Log}
 	if next.tls != nil {

@@ -61,7 +61,7 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 	add("dishonest_leaders", "Members that were proved to have signed two blocks at one height, and may not lead.", func(h wire.Health) float64 { return float64(len(h.Recovery.Dishonest)) })
 	add("orderer_view", "The orderer's term.", func(h wire.Health) float64 { return float64(h.Orderer.View) })
 	add("orderer_leads", "1 while this member leads.", func(h wire.Health) float64 {
-		return boolGauge(h.Orderer.Leader == h.Member || h.Orderer.Leader == "self")
+		return boolGauge(h.Orderer.Leader == h.Member)
 	})
 	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h wire.Health) float64 { return float64(h.Orderer.PoolBytes) })
 	add("pending_revocations", "Pending revocations on this node that are not yet in a final block.", func(h wire.Health) float64 { return float64(h.PendingRevocations.Revocations) })

@@ -20,10 +20,12 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
@@ -66,8 +68,11 @@ func openMember(t *testing.T, dir string) *node.Node {
 		}
 		return k.(ed25519.PrivateKey)
 	}
+	network := testkit.Must(peer.New(peer.Config{Members: testkit.Must(bootstrap.GenesisMembers(genesis)), Self: "ca-a",
+		Key: testkit.Must(ca.ReadSigner(filepath.Join(dir, "orgs", "ca-a", bootstrap.MemberKeys[ledger.KeyTLS]))),
+		Now: time.Now, Log: bootstrap.QuietLog()}))
 	n, err := node.Open(context.Background(), node.Config{FS: vfs.Default, Dir: filepath.Join(dir, "nodes", "ca-a"), Engines: policies.NewEngines(),
-		Genesis: genesis, Member: "ca-a",
+		Genesis: genesis, Member: "ca-a", Network: network,
 		Now: time.Now, Log: bootstrap.QuietLog(), LogKey: key(ledger.KeyLog), CosigningKey: key(ledger.KeyCosigning), BlockKey: key(ledger.KeyBlock)})
 	if err != nil {
 		t.Fatal(err)

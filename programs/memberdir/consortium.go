@@ -183,7 +183,11 @@ func RecoverLocal(dir, name string) error {
 	if err := devnet.CheckLocalMember(dir, name, c.Set); err != nil {
 		return err
 	}
-	if len(c.Set.Members) == 1 {
+	nodes, _ := os.ReadDir(filepath.Join(dir, "nodes")) // Without that directory, no other member has data.
+	hasPeer := slices.ContainsFunc(nodes, func(e os.DirEntry) bool {
+		return e.Name() != name && ledger.ValidName(e.Name())
+	})
+	if len(c.Set.Members) == 1 && !hasPeer {
 		return input.Usage(bootstrap.ErrSoleMember)
 	}
 	if err := bootstrap.Recover(dir, name, c.GenesisBlock); err != nil {

@@ -40,13 +40,6 @@ func ChannelOf(c *member.Config) Channel {
 // scratch returns the directory in which new data is built, before it replaces c.Data.
 func (c Channel) scratch() string { return c.Data + bootstrap.RecoveringSuffix }
 
-// hasOneMember reports whether the channel has only one member. Such a channel cannot seal a log, so its plans continue
-// the same one.
-func (c Channel) hasOneMember() bool {
-	set, err := bootstrap.GenesisMembers(c.Genesis)
-	return err == nil && len(set.Members) == 1
-}
-
 // rebuild validates a source's log into the scratch directory.
 func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Rebuilt, error) {
 	if err := os.RemoveAll(c.scratch()); err != nil {

@@ -275,35 +275,40 @@ func TestWipedMemberIgnoresAbandonedEntries(t *testing.T) {
 	}
 }
 
-// TestOnlyMemberRefusesItsLostReceipts gives the index of a lost certificate to another, in the same log.
+// TestOnlyMemberRefusesItsLostReceipts gives the index of a lost certificate to another. It does so twice from one
+// backup, which opens the same log twice.
 func TestOnlyMemberRefusesItsLostReceipts(t *testing.T) {
 	c, clock := ledgertest.Bootstrap(1, 1), new(ledgertest.Clock)
 	at, trust := wiped(t, c), c.Set.Policy(0)
 	cfg := nodetest.Config(c, vfs.Default, clock)
 	cfg.Dir = at.Data
 	testkit.Check(t, node.Init(cfg))
-	// publish runs the node for one publication. It returns the receipt, the certificate and its status proof.
-	publish := func(device int) (receipt, der, status []byte) {
+	// publish runs the node for one transaction. It returns the last receipt, its certificate and its status proof.
+	publish := func(device, count int) (receipt, der, status []byte) {
 		clock.Advance(time.Minute)
 		n := testkit.Must(node.Open(t.Context(), cfg))
 		defer func() { testkit.Check(t, n.Close()) }()
-		tx, ders := publication(c, clock.Now(), device, 1)
-		index := testkit.Must(n.Submit(t.Context(), tx)).Verdicts[0].LogIndex
-		return testkit.Must(n.Receipt(t.Context(), index)), ders[0], testkit.Must(n.Status(t.Context(), index)).Proof
+		tx, ders := publication(c, clock.Now(), 10*device, count)
+		index := testkit.Must(n.Submit(t.Context(), tx)).Verdicts[count-1].LogIndex
+		return testkit.Must(n.Receipt(t.Context(), index)), ders[count-1],
+			testkit.Must(n.Status(t.Context(), index)).Proof
 	}
-	publish(1)
+	publish(1, 1)
 	backup := backupOf(t, c, at.Data, nil)
-	lost, lostDER, lostStatus := publish(2)
-	testkit.Check(t, os.RemoveAll(at.Data))
-	testkit.Check(t, apply(t, at, approve(t, c, at, []string{"ca-a"}, backup), backup))
-	receipt, der, status := publish(3)
-	testkit.Must(verify.StatusOf(trust, status, receipt, der))
-	_, err := verify.StatusOf(trust, status, lost, lostDER)
-	wantCode(t, err, reason.ReceiptMismatch)
-	_, err = verify.StatusOf(trust, lostStatus, receipt, der)
-	wantCode(t, err, reason.IndexNotCovered)
+	lost, lostDER, lostStatus := publish(2, 2) // An opening takes one index more.
+	for round := range 2 {
+		testkit.Check(t, os.RemoveAll(at.Data))
+		testkit.Check(t, apply(t, at, approve(t, c, at, []string{"ca-a"}, backup), backup))
+		receipt, der, status := publish(3+round, 1)
+		testkit.Must(verify.StatusOf(trust, status, receipt, der))
+		_, err := verify.StatusOf(trust, status, lost, lostDER)
+		wantCode(t, err, reason.ReceiptMismatch)
+		_, err = verify.StatusOf(trust, lostStatus, receipt, der)
+		wantCode(t, err, reason.IndexNotCovered)
+		lost, lostDER, lostStatus = receipt, der, status
+	}
 
-	_, _, status = publish(4) // A restart is not a loss.
+	_, _, status := publish(5, 1) // A restart is not a loss.
 	_, extra, err := ledger.ParseStatusProof(status)
 	testkit.Check(t, err)
 	if got := testkit.Must(ledger.ParseEntry(extra.Epoch)).Epoch.Continuations; len(got) != 1 {

@@ -42,7 +42,7 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		return nil, reason.New(reason.BadApproval, "a plan needs the governance keys of %d members, but names %d; add --member", set.Quorum, len(signers))
 	}
 	plan := s.best.Plan(t.Log)
-	if t.Log == 0 && !s.channel.hasOneMember() {
+	if t.Log == 0 {
 		plan.Log = max(plan.Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
 		for !slices.Contains(blockKeys, set.Proposer(plan.Log)) { // An absent proposer would delay the opening.
 			plan.Log++
@@ -56,12 +56,6 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 
 // checkLog checks that the plan's log can be opened, and that this member has promised nothing about it.
 func (s *Survey) checkLog(p *layout.Plan) error {
-	if s.channel.hasOneMember() {
-		if p.Log != p.Start.Log {
-			return reason.New(reason.BadApproval, "the plan opens log %d, but a channel with one member stays in log %d", p.Log, p.Start.Log)
-		}
-		return nil
-	}
 	if first, last := p.Start.Log+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap; p.Log < first || p.Log > last {
 		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d", p.Log, first, last)
 	}
