@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -179,14 +181,14 @@ func (p *certificateVerifier) grants(pub *wire.Publication) error {
 		switch {
 		case g.Proposal != nil:
 			for _, o := range g.Proposal.Operations {
-				used = take(missing, o.Kind, o.Registered) || used
+				used = take(missing, o) || used
 			}
 			undecided[g.LogIndex] = g.Proposal.Digest
 		case g.Vote != nil:
 			used = undecided[g.Vote.Proposal] == g.Vote.Digest && g.Vote.Decision == ledger.Approved.String()
 			delete(undecided, g.Vote.Proposal)
 		default:
-			used = take(missing, g.Kind, g.Registered)
+			used = slices.ContainsFunc(g.Operations(), func(o wire.Operation) bool { return take(missing, o) })
 		}
 		if !used {
 			return untrusted("entry %d is not a registration that this publication uses", g.LogIndex)
@@ -199,23 +201,22 @@ func (p *certificateVerifier) grants(pub *wire.Publication) error {
 }
 
 // take removes a registration from missing and reports whether it was there.
-func take(missing map[string]bool, kind string, r wire.Registered) bool {
-	id := ""
-	switch {
-	case r.Organisation != nil:
-		id = r.Organisation.ID
-	case r.LineKey != nil:
-		id = r.LineKey.ID
-	case r.CA != nil:
-		id = r.CA.Certificate + " of key " + r.CA.Key
-	case r.Namespace != nil:
-		id = r.Namespace.ID
+func take(missing map[string]bool, o wire.Operation) bool {
+	id := o.ID
+	switch a := o.Args().(type) {
+	case *ledger.LineKey:
+		id = fmt.Sprintf("%x", ledger.Sum(a.SPKI))
+	case *ledger.CA:
+		cert, err := profile.ParseAuthority(a.Certificate)
+		if err != nil {
+			return false
+		}
+		id = fmt.Sprintf("%x of key %x", ledger.Sum(a.Certificate), ledger.Sum(cert.SPKI))
 	}
-	if name := kind + " " + id; missing[name] {
-		delete(missing, name)
-		return true
-	}
-	return false
+	name := o.Kind + " " + id
+	found := missing[name]
+	delete(missing, name)
+	return found
 }
 
 // refusal verifies that a transaction tried to publish or replace the certificate, and was rejected with the reported

@@ -116,17 +116,10 @@ func (c *Client) operateAll(ctx context.Context, bodies [][]byte, keys ...ledger
 	return res.Verdicts[0].LogIndex, nil
 }
 
-// ContractSource returns the source text whose parts a deployment names, in hexadecimal. It checks their hashes.
-func (c *Client) ContractSource(ctx context.Context, parts []string) ([]byte, error) {
-	hashes := make([]ledger.Hash, len(parts))
-	for i, part := range parts {
-		var err error
-		if hashes[i], err = ledger.ParseHash(part); err != nil {
-			return nil, fmt.Errorf("parsing the hash of a source part: %w", err)
-		}
-	}
+// ContractSource returns the source text whose parts a deployment names. It checks their hashes.
+func (c *Client) ContractSource(ctx context.Context, parts []ledger.Hash) ([]byte, error) {
 	return withFailover(c, func() ([]byte, error) {
-		source, err := record.ReadSource(record.GetterOf(ctx, c), hashes)
+		source, err := record.ReadSource(record.GetterOf(ctx, c), parts)
 		if err == nil && source == nil {
 			err = reason.New(reason.UnknownSource, "")
 		}

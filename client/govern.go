@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -190,71 +188,10 @@ func (p *prover) proposalState(reported *wire.ProposalPage, decision string) err
 
 // withdraws reports whether an entry withdraws a proposal, or proposes to withdraw it.
 func withdraws(event *wire.Proved, proposal uint64) bool {
-	of := func(w *wire.Withdrawal) bool { return w != nil && w.Proposal == proposal }
-	return of(event.Withdrawal) || event.Proposal != nil && event.LogIndex > proposal &&
-		slices.ContainsFunc(event.Proposal.Operations, func(o wire.Operation) bool { return of(o.Withdrawal) })
-}
-
-// Organisation returns the verified registration of the organisation with a short name, without later changes. It
-// returns [ledger.ErrNotFound], unverified, if there is none.
-func (c *Client) Organisation(ctx context.Context, name string) (*wire.Organisation, error) {
-	return withFailover(c, func() (*wire.Organisation, error) { return c.organisation(ctx, name) })
-}
-
-func (c *Client) organisation(ctx context.Context, name string) (*wire.Organisation, error) {
-	for rec, err := range c.Records(ctx, record.KindOrg, nil, nil) {
-		if err != nil {
-			return nil, err
-		}
-		var org record.Org
-		if err := ledger.Decode(rec.Value, &org); err != nil {
-			return nil, untrusted("an organisation: %v", err)
-		}
-		if org.Name == name {
-			return c.proveOrganisation(ctx, fmt.Sprintf("%x", rec.Key), name, org.LogIndex, org.Decision)
-		}
-	}
-	return nil, fmt.Errorf("organisation %q: %w", name, ledger.ErrNotFound)
-}
-
-func (c *Client) proveOrganisation(ctx context.Context, id, name string, index, decision uint64) (*wire.Organisation, error) {
-	registered, err := c.granted(ctx, index, decision)
-	if errors.Is(err, ledger.ErrNotFound) {
-		err = untrusted("entry %d, the reported registration of organisation %q, does not exist", index, name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range registered {
-		if o := r.Organisation; o != nil && o.ID == id && o.Name == name {
-			return o, nil
-		}
-	}
-	return nil, untrusted("entry %d registers no organisation %q", index, name)
-}
-
-// granted verifies and returns the registrations in the entry at index. If that entry is a proposal, the vote at the
-// log index decision must have approved it.
-func (c *Client) granted(ctx context.Context, index, decision uint64) ([]wire.Registered, error) {
-	event, err := c.event(ctx, index)
-	if err != nil {
-		return nil, err
-	}
-	if event.Proposal == nil {
-		return []wire.Registered{event.Registered}, nil
-	}
-	v, err := c.event(ctx, decision)
-	if err != nil {
-		return nil, err
-	}
-	if !approves(&v, &event) {
-		return nil, untrusted("entry %d does not approve the proposal of entry %d", decision, index)
-	}
-	var out []wire.Registered
-	for _, o := range event.Proposal.Operations {
-		out = append(out, o.Registered)
-	}
-	return out, nil
+	return event.LogIndex > proposal && slices.ContainsFunc(event.Operations(), func(o wire.Operation) bool {
+		w := wire.ArgsOf[ledger.Withdraw](o)
+		return w != nil && w.Proposal == proposal
+	})
 }
 
 // Event fetches the entry at a log index, verifies its receipt and decodes it.

@@ -135,9 +135,11 @@ func holders(events []wire.Proved) (out []string) {
 // organisations verifies the organisations' registrations and collects their names. Each registration is one entry, or
 // a proposal with the vote that approved it.
 func (h *historyVerifier) organisations() error {
-	name := func(r wire.Registered) {
-		if o := r.Organisation; o != nil {
-			h.out.Names[o.ID] = o.Name
+	name := func(operations []wire.Operation) {
+		for _, o := range operations {
+			if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+				h.out.Names[o.ID] = org.Name
+			}
 		}
 	}
 	proposed := map[uint64]*wire.Proposal{}
@@ -154,11 +156,9 @@ func (h *historyVerifier) organisations() error {
 			if p == nil || p.Digest != o.Vote.Digest || o.Vote.Decision != ledger.Approved.String() {
 				return untrusted("entry %d does not approve a listed proposal", o.LogIndex)
 			}
-			for _, op := range p.Operations {
-				name(op.Registered)
-			}
-		case o.Organisation != nil:
-			name(o.Registered)
+			name(p.Operations)
+		case o.Kind == ledger.OpOrganisation.String():
+			name(o.Operations())
 		default:
 			return untrusted("entry %d registers no organisation", o.LogIndex)
 		}

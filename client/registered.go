@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -67,8 +68,10 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 		}
 		for i := range out {
 			o := &out[i]
-			was, ok := p.registers(o.LogIndex, o.Decision, func(r wire.Registered) bool { return r.Organisation != nil && r.Organisation.ID == o.ID.String() }).(*ledger.Organisation)
-			if !ok || was.Name != o.Name {
+			was := registration(p, o.LogIndex, o.Decision, func(id string, _ *ledger.Organisation) bool {
+				return id == o.ID.String()
+			})
+			if was == nil || was.Name != o.Name {
 				return nil, untrusted("entry %d registers no organisation %q", o.LogIndex, o.Name)
 			}
 			if err := p.bulkRevocations(ledger.ScopeOrganisation, o.ID[:], o.BulkRevocations); err != nil {
@@ -99,8 +102,10 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 		}
 		for i := range out {
 			n := &out[i]
-			was, ok := p.registers(n.LogIndex, n.Decision, func(r wire.Registered) bool { return r.Namespace != nil && r.Namespace.ID == n.ID.String() }).(*ledger.Namespace)
-			if !ok || was.Type != n.Type || was.Value != n.Value {
+			was := registration(p, n.LogIndex, n.Decision, func(id string, _ *ledger.Namespace) bool {
+				return id == n.ID.String()
+			})
+			if was == nil || was.Type != n.Type || was.Value != n.Value {
 				return nil, untrusted("entry %d registers no namespace %q", n.LogIndex, n.Value)
 			}
 			n.Changed = !bytes.Equal(ledger.Encode(was), ledger.Encode(n.Namespace))
@@ -129,8 +134,10 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 			return nil, err
 		}
 		for _, k := range out {
-			was, ok := p.registers(k.LogIndex, k.Decision, func(r wire.Registered) bool { return r.LineKey != nil && r.LineKey.ID == hex.EncodeToString(k.ID[:]) }).(*ledger.LineKey)
-			if !ok || k.Line == nil || k.Owner != was.Owner || !bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
+			was := registration(p, k.LogIndex, k.Decision, func(_ string, l *ledger.LineKey) bool {
+				return ledger.Sum(l.SPKI) == k.ID
+			})
+			if was == nil || k.Line == nil || k.Owner != was.Owner || !bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
 				return nil, untrusted("entry %d does not register line key %x as reported", k.LogIndex, k.ID)
 			}
 			if err := p.bulkRevocations(ledger.ScopeLineKey, k.ID[:], k.BulkRevocations); err != nil {
@@ -164,10 +171,12 @@ func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
 		}
 		for _, a := range out {
 			id := hex.EncodeToString(a.ID[:])
-			was, ok := p.registers(a.LogIndex, 0, func(r wire.Registered) bool {
-				return r.CA != nil && r.CA.Certificate == id && r.CA.Key == hex.EncodeToString(a.Key[:]) && r.CA.Expires.Unix() == a.NotAfter
-			}).(*ledger.CA)
-			if !ok || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) || was.Identifier != a.Identifier {
+			was := registration(p, a.LogIndex, 0, func(_ string, ca *ledger.CA) bool {
+				cert, err := profile.ParseAuthority(ca.Certificate)
+				return err == nil && ledger.Sum(ca.Certificate) == a.ID && ledger.Sum(cert.SPKI) == a.Key &&
+					cert.NotAfter == a.NotAfter
+			})
+			if was == nil || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) || was.Identifier != a.Identifier {
 				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.LogIndex, id)
 			}
 			if err := p.bulkRevocations(ledger.ScopeCA, a.Key[:], a.Registered.BulkRevocations); err != nil {
@@ -266,34 +275,19 @@ func eventOf(trust tlog.NoteVerifier, receipt []byte, index uint64) (wire.Event,
 	return wire.Describe(index, entry)
 }
 
-// registers returns the arguments of the registration that matches which, or nil. The registration is the entry at
-// leaf, or an operation of the approved proposal at index.
-func (p proofs) registers(index, decision uint64, which func(wire.Registered) bool) any {
+// registration returns the arguments of the operation that matches which, or nil. The operation is the entry at index,
+// or a part of the proposal at index that the vote at decision approved.
+func registration[T any](p proofs, index, decision uint64, which func(id string, args *T) bool) *T {
 	event := p[index]
-	if event.Proposal == nil {
-		e, err := ledger.ParseEntry(event.Entry)
-		if err != nil || e.Op == nil || !which(event.Registered) {
-			return nil
-		}
-		return argsOf(e.Op.Body)
-	}
-	if decision == 0 || !approves(p[decision], event) {
+	if event.Proposal != nil && (decision == 0 || !approves(p[decision], event)) {
 		return nil
 	}
-	for _, o := range event.Proposal.Operations {
-		if which(o.Registered) {
-			return argsOf(o.Body)
+	for _, o := range event.Operations() {
+		if args := wire.ArgsOf[T](o); args != nil && which(o.ID, args) {
+			return args
 		}
 	}
 	return nil
-}
-
-func argsOf(body []byte) any {
-	_, args, err := ledger.ParseBody(body)
-	if err != nil {
-		return nil
-	}
-	return args
 }
 
 // approves reports whether a vote decided a proposal in its favour.

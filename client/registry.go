@@ -1,8 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -10,9 +13,74 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
+// A Registration is an organisation as it was registered, without later changes.
+type Registration struct {
+	ID ledger.OrgID
+	ledger.Organisation
+}
+
+// Organisation returns the verified registration of the organisation with a short name, without later changes. It
+// returns [ledger.ErrNotFound], unverified, if there is none.
+func (c *Client) Organisation(ctx context.Context, name string) (*Registration, error) {
+	return withFailover(c, func() (*Registration, error) { return c.organisation(ctx, name) })
+}
+
+func (c *Client) organisation(ctx context.Context, name string) (*Registration, error) {
+	for rec, err := range c.Records(ctx, record.KindOrg, nil, nil) {
+		if err != nil {
+			return nil, err
+		}
+		var org record.Org
+		if err := ledger.Decode(rec.Value, &org); err != nil || len(rec.Key) != len(ledger.OrgID{}) {
+			return nil, untrusted("an organisation: %v", err)
+		}
+		if org.Name == name {
+			return c.proveOrganisation(ctx, ledger.OrgID(rec.Key), name, org.LogIndex, org.Decision)
+		}
+	}
+	return nil, fmt.Errorf("organisation %q: %w", name, ledger.ErrNotFound)
+}
+
+func (c *Client) proveOrganisation(ctx context.Context, id ledger.OrgID, name string,
+	index, decision uint64) (*Registration, error) {
+	registered, err := c.granted(ctx, index, decision)
+	if errors.Is(err, ledger.ErrNotFound) {
+		err = untrusted("entry %d, the reported registration of organisation %q, does not exist", index, name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range registered {
+		if o := wire.ArgsOf[ledger.Organisation](r); o != nil && r.ID == id.String() && o.Name == name {
+			return &Registration{id, *o}, nil
+		}
+	}
+	return nil, untrusted("entry %d registers no organisation %q", index, name)
+}
+
+// granted verifies and returns the operations in the entry at index. If that entry is a proposal, the vote at the
+// log index decision must have approved it.
+func (c *Client) granted(ctx context.Context, index, decision uint64) ([]wire.Operation, error) {
+	event, err := c.event(ctx, index)
+	if err != nil {
+		return nil, err
+	}
+	if event.Proposal == nil {
+		return event.Operations(), nil
+	}
+	v, err := c.event(ctx, decision)
+	if err != nil {
+		return nil, err
+	}
+	if !approves(&v, &event) {
+		return nil, untrusted("entry %d does not approve the proposal of entry %d", decision, index)
+	}
+	return event.Operations(), nil
+}
+
 // OrganisationOf is like [Client.Organisation], but finds the organisation by its id.
-func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*wire.Organisation, error) {
-	return withFailover(c, func() (*wire.Organisation, error) {
+func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Registration, error) {
+	return withFailover(c, func() (*Registration, error) {
 		for rec, err := range c.Records(ctx, record.KindOrg, id[:], nil) {
 			if err != nil {
 				return nil, err
@@ -21,7 +89,7 @@ func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*wire.Org
 			if err := ledger.Decode(rec.Value, &reported); err != nil {
 				return nil, untrusted("an organisation: %v", err)
 			}
-			return c.proveOrganisation(ctx, id.String(), reported.Name, reported.LogIndex, reported.Decision)
+			return c.proveOrganisation(ctx, id, reported.Name, reported.LogIndex, reported.Decision)
 		}
 		return nil, ledger.ErrNotFound
 	})
@@ -57,16 +125,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *record.Regis
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(registered, func(r wire.Registered) bool {
-			switch line, o, change := r.LineKey, r.Organisation, r.OrganisationChange; {
-			case k.Role == record.KeyRoleLine:
-				return line != nil && line.ID == key && line.Owner == owner
-			case o != nil:
-				return o.ID == owner && slices.Contains(o.Admins, key)
-			default:
-				return change != nil && change.Organisation == owner && slices.Contains(change.Admins, key)
-			}
-		}) {
+		if !slices.ContainsFunc(registered, func(o wire.Operation) bool { return registersKey(o, k) }) {
 			return untrusted("entry %d does not register key %s of organisation %s", k.LogIndex, key, owner)
 		}
 	case record.KeyRoleGovernance:
@@ -79,4 +138,19 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *record.Regis
 		}
 	}
 	return nil
+}
+
+// registersKey reports whether an operation registers an admin key or a line key for the owner that k names.
+func registersKey(o wire.Operation, k *record.RegisteredKey) bool {
+	isKey := func(spki []byte) bool { return bytes.Equal(spki, k.SPKI) }
+	switch a := o.Args().(type) {
+	case *ledger.LineKey:
+		return k.Role == record.KeyRoleLine && a.Owner == k.Owner && isKey(a.SPKI)
+	case *ledger.Organisation:
+		return k.Role == record.KeyRoleAdmin && o.ID == k.Owner.String() && slices.ContainsFunc(a.AdminKeys, isKey)
+	case *ledger.OrganisationChange:
+		return k.Role == record.KeyRoleAdmin && a.Organisation == k.Owner &&
+			slices.ContainsFunc(a.Admins, func(admin ledger.Admin) bool { return isKey(admin.SPKI) })
+	}
+	return false
 }

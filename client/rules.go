@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // RuleText is one version of the admission rule for a scope. Its text is verified against its proposal and the
@@ -52,12 +53,8 @@ func (c *Client) approved(ctx context.Context, r RuleText) error {
 	if err != nil {
 		return err
 	}
-	organisation := ""
-	if !r.Scope.Organisation.IsZero() {
-		organisation = r.Scope.Organisation.String()
-	}
 	for _, x := range registered {
-		if a := x.Rule; a != nil && a.Profile == r.Scope.Profile && a.Organisation == organisation && a.Text == r.Text {
+		if a := wire.ArgsOf[ledger.RuleChange](x); a != nil && a.Scope() == r.Scope && a.Text == r.Text {
 			return nil
 		}
 	}

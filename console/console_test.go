@@ -147,7 +147,7 @@ func TestPages(t *testing.T) {
 		{w.devicePath("ACME-0001"), 200, "ACME-0001 good Summary"},
 		{"/entries", 200, `Log index Proposal: Rotate a key [^#]*#\d+ Proposal: Admit new-cells .* op-one called notes.write key="greeting", text=.* Next page`},
 		{"/entries?all", 200, "Log index End of a block .* Transaction"},
-		{"/entries?before=2", 200, "Genesis [^#]*#[01] Reported"},
+		{"/entries?before=2", 200, "Bootstrap channel main [^#]*#[01] Reported"},
 		{"/entries?before=x", 400, "bad-filter"},
 		{fmt.Sprint("/entries/", s.call), 200, `notes.write Arguments key "greeting" text "[^ ]+<img .* Submitted by op-one .* Contract write greeting "`},
 		{"/batches", 200, s.batch.String()[:12] + " acme-cells 6 6 .* acme-cells 54 0"},
@@ -156,10 +156,12 @@ func TestPages(t *testing.T) {
 		{"/namespaces", 200, "ACME- serial acme-cells active"},
 		{"/cas", 200, `op-one active [^#]* 1 \d{4}-`},
 		{"/proposals", 200, "Rename again in effect"},
-		{fmt.Sprint("/proposals/", s.renamed), 200, `legal_name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
+		{fmt.Sprint("/proposals/", s.renamed), 200, `legal name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
 		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},
-		{fmt.Sprint("/proposals/", registration), 200, fmt.Sprintf("not voted .* Register organisation new-cells .* admins – %x .* profiles – small-cell", devnettest.KeyID(t, admin))},
-		{fmt.Sprint("/proposals/", rotation), 200, fmt.Sprintf("Change the members Field Before After ca-a tls key [0-9a-f]{64} %x number 1 2 Reported", devnettest.KeyID(t, admin))},
+		{fmt.Sprint("/proposals/", registration), 200, fmt.Sprintf("not voted .* Register organisation new-cells .* "+
+			"profiles – small-cell .* new-cells admin 1 key – %x", devnettest.KeyID(t, admin))},
+		{fmt.Sprint("/proposals/", rotation), 200, fmt.Sprintf("Change the members Field Before After member set 1 2 "+
+			"SHA-256 [0-9a-f ]{129} ca-a tls key [0-9a-f]{64} %x Reported", devnettest.KeyID(t, admin))},
 		{"/contracts", 200, "notes active 2 Keeps short notes"},
 		{"/contracts/notes", 200, "Recent calls .* write key=\"greeting\", text=.* op-one .* Source .*def write"},
 		{"/contracts/notes/queries/read?arg.key=greeting&arg.times=1", 200, "Result .*onerror"},

@@ -69,6 +69,15 @@ func (r *request) entry() error {
 	if e.args != nil {
 		r.fact(s, "Block time", timestamp(e.effects.Time.Time()))
 	}
+	for _, op := range e.Operations() {
+		x := r.describeOperation(op)
+		for _, d := range x.Details {
+			r.fact(s, d.Label, mono(d.Value))
+		}
+		for _, k := range x.Keys {
+			r.fact(s, "registers", mono(k.String()))
+		}
+	}
 	s.Links = r.entryLinks(at)
 	r.add("Content", "").Code = lines(r.formatJSON(struct {
 		wire.Event
@@ -169,7 +178,7 @@ func (r *request) moment(e logEntry, nameDevice bool) moment {
 	return m
 }
 
-// describe says in a few words what a log entry did.
+// describe says in a few words what a log entry did. It words the events of a device's timeline from their effects.
 func (r *request) describe(e logEntry) (what cell, tone string) {
 	if len(e.BulkRevocations) > 0 {
 		var causes []string
@@ -204,7 +213,13 @@ func (r *request) describe(e logEntry) (what cell, tone string) {
 	case *ledger.Vote:
 		return text(r.T("Vote on proposal %d: %s", a.Proposal, r.T(e.Vote.Choice))).to(r.proposalPath(a.Proposal)), "accent"
 	}
-	return r.operationTitle(e.Kind, e.Registered), "plain"
+	if operations := e.Operations(); len(operations) > 0 {
+		return r.summary(r.describeOperation(operations[0])), "plain"
+	}
+	return text(r.T(map[string]string{
+		"transaction": "Transaction", "epoch": "End of a block", "write": "Contract write",
+		"opening": "Start of a new log",
+	}[e.Kind])), "plain"
 }
 
 func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects) (what cell, tone string) {

@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"strings"
 	"time"
+	"unicode"
+
+	"github.com/quorate-pki/quorate/client/describe"
 )
 
 const (
@@ -75,4 +78,13 @@ func (p *page) age(d time.Duration) string {
 		return p.T("%d h ago", int(d.Hours()))
 	}
 	return p.T("%d days ago", int(d.Hours()/24))
+}
+
+// summary translates the summary of an operation, and starts it with a capital letter.
+func (p *page) summary(x *describe.Description) cell {
+	s := []rune(p.T(x.Format, x.Args...))
+	if !strings.HasPrefix(p.T(x.Format), "%") { // A name keeps its case.
+		s[0] = unicode.ToUpper(s[0])
+	}
+	return text(string(s))
 }

@@ -54,11 +54,7 @@ func (w *world) do(op ledger.Op, args any, signers ...ledger.Signer) uint64 {
 func (w *world) admins(org string) []ledger.Signer { return w.AdminKeys(w.t, org) }
 
 func (w *world) orgID(name string) ledger.OrgID {
-	var id ledger.OrgID
-	var raw []byte
-	testkit.Must(fmt.Sscanf(testkit.Must(w.Client.Organisation(w.t.Context(), name)).ID, "%x", &raw))
-	copy(id[:], raw)
-	return id
+	return testkit.Must(w.Client.Organisation(w.t.Context(), name)).ID
 }
 
 func selfIssue(key crypto.Signer, serial string, expires time.Time) []byte {

@@ -146,13 +146,3 @@ func CANamed(s string) (ledger.Hash, error) {
 	}
 	return a.Key.ID(), nil
 }
-
-// DescribeQuotas returns the phrase for the quotas of a new organisation. It mentions the allowance unless that is 0,
-// which stands for the default.
-func DescribeQuotas(day, total, allowanceMiB uint64) string {
-	text := fmt.Sprintf("%d certificates per day, %d in total", day, total)
-	if allowanceMiB > 0 {
-		text += fmt.Sprintf("; an allowance of %d MiB per day", allowanceMiB)
-	}
-	return text
-}

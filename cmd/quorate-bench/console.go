@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
@@ -124,10 +123,7 @@ func (b *consoleBench) changeDevices() error {
 	if err != nil {
 		return err
 	}
-	to, err := input.OrgID(org.ID)
-	if err != nil {
-		return err
-	}
+	to := org.ID
 	for i, der := range b.oldest {
 		d, err := b.clients[0].DeviceOf(b.ctx, der)
 		if err == nil && i%2 == 0 {

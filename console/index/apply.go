@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -82,7 +83,7 @@ func (w *writer) apply(raw []byte) error {
 		if done, err := w.sweep(&e.Op.Effects); err != nil || !done {
 			return err
 		}
-		if err := w.operation(e.Op, raw); err != nil {
+		if err := w.operation(e.Op); err != nil {
 			return err
 		}
 	}
@@ -91,7 +92,7 @@ func (w *writer) apply(raw []byte) error {
 	return nil
 }
 
-func (w *writer) operation(op *ledger.OpEntry, raw []byte) error {
+func (w *writer) operation(op *ledger.OpEntry) error {
 	_, args, err := ledger.ParseBody(op.Body)
 	if err != nil {
 		return err
@@ -110,9 +111,8 @@ func (w *writer) operation(op *ledger.OpEntry, raw []byte) error {
 		err = w.note(CallsOf(a.Contract), w.at.size)
 	case *ledger.StatusChange, *ledger.Manifest: // The effects say all that the index needs.
 	default:
-		var event wire.Event
-		if event, err = wire.Describe(w.at.size, raw); err == nil && ChangesOf(event.Registered) != "" {
-			err = w.note(ChangesOf(event.Registered), w.at.size)
+		if topic := ChangesOf(describe.Operation(wire.OperationIn(op), describe.Names{})); topic != "" {
+			err = w.note(topic, w.at.size)
 		}
 	}
 	if err != nil {

@@ -2,12 +2,11 @@ package index
 
 import (
 	"context"
-	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // The widths of the stored buckets, in seconds.
@@ -98,29 +97,9 @@ const maxLatest = 8
 // CallsOf returns the topic of a contract's accepted calls.
 func CallsOf(contract string) Topic { return Topic("calls " + contract) }
 
-// ChangesOf returns the topic of all operations on the same record as r, or "" if r changes no record. The topic lists
+// ChangesOf returns the topic of all operations on the same record as x, or "" if x changes no record. The topic lists
 // only operations with a log entry of their own, and not those inside proposals.
-func ChangesOf(r wire.Registered) Topic {
-	switch {
-	case r.Organisation != nil:
-		return Topic("organisation " + r.Organisation.ID)
-	case r.OrganisationChange != nil:
-		return Topic("organisation " + r.OrganisationChange.Organisation)
-	case r.Namespace != nil:
-		return Topic("namespace " + r.Namespace.ID)
-	case r.NamespaceChange != nil:
-		return Topic("namespace " + r.NamespaceChange.Namespace)
-	case r.Deployment != nil:
-		return Topic("contract " + r.Deployment.Name)
-	case r.Rule != nil:
-		return Topic(fmt.Sprintf("rule %d %s", r.Rule.Profile, r.Rule.Organisation))
-	case r.Channel != nil:
-		return Topic("channel " + r.Channel.ID)
-	case r.Parameters != nil:
-		return "parameters"
-	}
-	return ""
-}
+func ChangesOf(x *describe.Description) Topic { return Topic(x.Record) }
 
 // Entries returns up to limit log indexes of a topic, newest first. If before is not 0, it returns only lower ones.
 func (x *Index) Entries(ctx context.Context, topic Topic, before uint64, limit int) (entries []uint64, err error) {

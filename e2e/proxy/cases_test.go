@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -11,9 +10,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -70,8 +71,8 @@ func statusExits(want int) func(w *world, cert, out string) bool {
 	}
 }
 
-// entryContains returns a check that the last log entry named in the output has the expected JSON fields at the honest
-// node.
+// entryContains returns a check that the last log entry named in the output has the expected texts at the honest node,
+// in its JSON form or in the descriptions of its operations.
 func entryContains(fields func(w *world, subject string) []string) func(w *world, subject, out string) bool {
 	return func(w *world, subject, out string) bool {
 		indexes := regexp.MustCompile(`(?:leaf|log index) ([0-9]+)`).FindAllStringSubmatch(out, -1)
@@ -82,7 +83,15 @@ func entryContains(fields func(w *world, subject string) []string) func(w *world
 		if err := json.Unmarshal(w.get("/v1/main/events?from=%s&wait=0", indexes[len(indexes)-1][1]), &page); err != nil || len(page.Events) == 0 {
 			return false
 		}
-		return !slices.ContainsFunc(fields(w, subject), func(s string) bool { return !bytes.Contains(page.Events[0], []byte(s)) })
+		var event wire.Event
+		if json.Unmarshal(page.Events[0], &event) != nil {
+			return false
+		}
+		text := string(page.Events[0])
+		for _, o := range event.Operations() {
+			text += describe.Operation(o, describe.Names{}).Line() + "\n"
+		}
+		return !slices.ContainsFunc(fields(w, subject), func(s string) bool { return !strings.Contains(text, s) })
 	}
 }
 

@@ -136,7 +136,8 @@ func (w *world) channelFields(dir string) []string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return []string{fmt.Sprintf(`"name":%q`, c.Name), fmt.Sprintf(`"id":"%x"`, c.ID), fmt.Sprintf(`"genesis":"%x"`, c.Genesis)}
+	return []string{"register channel " + c.Name + ";",
+		fmt.Sprintf("id: %x; genesis block: SHA-256 %x", c.ID, c.Genesis)}
 }
 
 // channelProofVerifies reports whether the command wrote a channel proof that verifies with the main trust policy.

@@ -91,7 +91,8 @@ func (w *world) proposeArgs(file string) []string {
 
 func (w *world) proposalFields(file string) []string {
 	_, n, _ := strings.Cut(filepath.Base(file), "-")
-	return []string{`"title":"` + filepath.Base(file) + `"`, `"owner":"` + w.org("op-one") + `"`, `"value":"m` + n + `.op-one.example"`}
+	return []string{`"title":"` + filepath.Base(file) + `"`,
+		"grant namespace dns:m" + n + ".op-one.example; owner: organisation " + w.org("op-one")}
 }
 
 // approvedProposal returns the log index of an open proposal that ca-a has approved.

@@ -34,7 +34,9 @@ func registryCases() []commandCase {
 
 		{"org key list", "org key list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
 		{"org key register", "org key register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
-			return []string{`"id":"` + keyID(w.t, key) + `","owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `","` + w.namespace("acme-cells.example") + `"]`}
+			return []string{"line key of organisation " + w.org("acme-cells") + "; key: " + keyID(w.t, key),
+				"suspend; namespace: " + w.namespace("ACME-") +
+					"; namespace: " + w.namespace("acme-cells.example") + "; profile"}
 		})},
 		{"org key revoke", "org key revoke", (*world).registeredLineKey, func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
 			entryContains(func(w *world, key string) []string {
@@ -43,13 +45,13 @@ func registryCases() []commandCase {
 
 		{"org ca list", "org ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
 		{"org ca register", "org ca register", (*world).retiredCA, (*world).registerCAArgs, signed, true, entryContains(func(w *world, path string) []string {
-			return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":["` + w.namespace("ACME-") + `"]`}
+			return []string{"CA of organisation " + w.org("acme-cells"), "namespace: " + w.namespace("ACME-") + "\n"}
 		})},
 		{"org ca retire", "org ca retire", (*world).endorsingCA, func(w *world, path string) []string {
 			return append([]string{"--key", path + ".key"}, w.admins(path)...)
 		}, signed, true,
 			entryContains(func(w *world, _ string) []string {
-				return []string{`"owner":"` + w.org("acme-cells") + `","namespaces":[]`}
+				return []string{"CA of organisation " + w.org("acme-cells"), `namespace: "none;`}
 			})},
 		{"org ca responders", "org ca responders", func(w *world) string { w.registeredCA(); return w.caFile() }, func(_ *world, path string) []string {
 			return []string{"--key", path + ".key", path}
@@ -136,7 +138,8 @@ func (w *world) vendorWithNewAdmin() string {
 }
 
 func (w *world) adminFields(org string) []string {
-	return []string{fmt.Sprintf(`"organisation":%q,"admins":[%q,%q],"admins_needed":1`, w.org(org), keyID(w.t, w.vendorFile(org, "admin-1")), keyID(w.t, w.vendorFile(org, "admin-2")))}
+	return []string{fmt.Sprintf("organisation %s; signatures: 1 of 2 admins; kept key: %s; new key: %s",
+		w.org(org), keyID(w.t, w.vendorFile(org, "admin-1")), keyID(w.t, w.vendorFile(org, "admin-2")))}
 }
 
 func (w *world) registerLineArgs(key string) []string {

@@ -80,7 +80,8 @@ func TestBulkRevocationIsProvedAndExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	event, err := wire.Describe(at, entry)
-	if err != nil || event.Kind != "bulk-revocation" || event.BulkRevocation == nil || event.BulkRevocations[0].Covers(at, other, &wire.Publication{Endorser: "00"}) {
+	if err != nil || event.Kind != "bulk-revocation" || wire.ArgsOf[ledger.BulkRevocation](event.Operations()[0]) == nil ||
+		event.BulkRevocations[0].Covers(at, other, &wire.Publication{Endorser: "00"}) {
 		t.Errorf("%+v, %v", event, err)
 	}
 }

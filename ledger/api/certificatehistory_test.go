@@ -232,7 +232,7 @@ func TestCertificateHistoryRejectsTampering(t *testing.T) {
 		{"another key", published, func(e *wire.CertificateHistory) { e.Key = e.Certificate }, false},
 		{"another owner", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Owner = "00" }, false},
 		{"another evidence", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Evidence = "chain" }, false},
-		{"another name of the owner", published, func(e *wire.CertificateHistory) { e.Grants[0].Organisation.LegalName = "Others" }, false},
+		{"another name of the owner", published, func(e *wire.CertificateHistory) { renameOwner(&e.Grants[0]) }, false},
 		{"a grant left out", published, func(e *wire.CertificateHistory) { e.Grants = e.Grants[1:] }, false},
 		{"another entry as a grant", published, func(e *wire.CertificateHistory) { e.Grants[0] = e.Changes[0] }, false},
 		{"the last change left out", published, func(e *wire.CertificateHistory) { e.Changes = e.Changes[:2] }, false},

@@ -1,7 +1,7 @@
 package api_test
 
 import (
-	"encoding/hex"
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -163,10 +163,10 @@ func TestHistory(t *testing.T) {
 		t.Errorf("by an unknown key: %v", err)
 	}
 	o, err := c.Organisation(t.Context(), "op-one")
-	if err != nil || o.ID != l.orgs["op-one"].String() {
+	if err != nil || o.ID != l.orgs["op-one"] {
 		t.Errorf("%+v %v", o, err)
 	}
-	if again, err := c.OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" || len(again.Admins) != 1 {
+	if again, err := c.OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" || len(again.AdminKeys) != 1 {
 		t.Errorf("%+v %v", again, err)
 	}
 	if _, err := c.OrganisationOf(t.Context(), ledger.OrgID{1}); !errors.Is(err, ledger.ErrNotFound) {
@@ -211,7 +211,7 @@ func TestHistoryRejectsTampering(t *testing.T) {
 		{"the end of an activation left out", func(h *wire.History) { h.Activations[1].Changes = nil }, false},
 		{"no organisations", func(h *wire.History) { h.Organisations = nil }, false},
 		{"only the owner", func(h *wire.History) { h.Organisations = h.Organisations[:1] }, false},
-		{"another name", func(h *wire.History) { h.Organisations[0].Organisation.Name = "others" }, false},
+		{"another name", func(h *wire.History) { renameOwner(&h.Organisations[0]) }, false},
 		{"another entry as a registration", func(h *wire.History) { h.Organisations[0] = h.Lifecycle[0] }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -239,11 +239,7 @@ func TestHistoryOfAVotedHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := hex.DecodeString(o.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.orgs["op-new"] = ledger.OrgID(raw)
+	l.orgs["op-new"] = o.ID
 	l.transfer("ACME-1", "op-new", owners+" op-new/admin-1")
 	for _, c := range []struct {
 		name  string
@@ -315,4 +311,9 @@ func TestActivationStatus(t *testing.T) {
 	if _, err := c.VerifiedStatus(t.Context(), l.last); err == nil {
 		t.Error("a transfer has a status")
 	}
+}
+
+// renameOwner alters the name in the registration of acme-cells.
+func renameOwner(registration *wire.Proved) {
+	registration.Entry = bytes.ReplaceAll(registration.Entry, []byte("acme-cells"), []byte("evil-cells"))
 }

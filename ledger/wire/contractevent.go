@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -51,41 +52,6 @@ type Deployment struct {
 	Paused     bool            `json:"paused"`
 }
 
-// SourcePart describes a stored part of a contract's source. The text is in the entry.
-type SourcePart struct {
-	Hash string `json:"hash"`
-	Size int    `json:"size"`
-}
-
-// Appointment describes the giving or withdrawal of a role.
-type Appointment struct {
-	Contract     string `json:"contract"`
-	Organisation string `json:"organisation"` // id
-	Key          string `json:"key"`          // id
-	Role         string `json:"role,omitempty"`
-	Scope        string `json:"scope,omitempty"`
-	Withdraw     bool   `json:"withdraw,omitempty"`
-}
-
-// CallRight describes a service key's right to call one contract.
-type CallRight struct {
-	Contract string   `json:"contract"`
-	Commands []string `json:"commands,omitempty"` // absent: all commands
-}
-
-// CallRightChange describes the setting or removal of a CallRight.
-type CallRightChange struct {
-	Key    string    `json:"key"` // id
-	Right  CallRight `json:"right"`
-	Remove bool      `json:"remove,omitempty"`
-}
-
-// InitialRole describes a role that a service key gets with its registration.
-type InitialRole struct {
-	Contract string `json:"contract"`
-	Role     string `json:"role"`
-}
-
 // ValueJSON returns an encoded value as JSON. It returns null for bytes that are not a value.
 func ValueJSON(encoded []byte) json.RawMessage {
 	text, err := contract.EncodedToJSON(encoded)
@@ -97,10 +63,10 @@ func ValueJSON(encoded []byte) json.RawMessage {
 
 func describeCall(c *ledger.Call, op *ledger.OpEntry) *Call {
 	out := &Call{Contract: c.Contract, Command: c.Command, Business: c.Business, Arguments: ValueJSON(c.Arguments),
-		Time: jsonTime(op.Effects.Time), Transaction: op.Tx}
+		Time: JSONTime(op.Effects.Time), Transaction: op.Tx}
 	if c.Signed != nil {
 		for _, s := range c.Signed.Signatures {
-			out.Signers = append(out.Signers, keyID(s.SPKI))
+			out.Signers = append(out.Signers, fmt.Sprintf("%x", ledger.Sum(s.SPKI)))
 		}
 	}
 	if e := op.Effects.Call; e != nil {
@@ -113,7 +79,7 @@ func describeCall(c *ledger.Call, op *ledger.OpEntry) *Call {
 }
 
 func describeWrite(w *ledger.WriteEntry) *Write {
-	return &Write{w.Contract, string(w.Key), ValueJSON(w.Value), w.Call, w.Previous, jsonTime(w.Time)}
+	return &Write{w.Contract, string(w.Key), ValueJSON(w.Value), w.Call, w.Previous, JSONTime(w.Time)}
 }
 
 func DescribeDeployment(d *ledger.Deploy) *Deployment {
@@ -125,16 +91,6 @@ func DescribeDeployment(d *ledger.Deploy) *Deployment {
 		out.Parameters = contract.LegibleJSON(ValueJSON(d.Parameters)) // Voters read them.
 	}
 	return out
-}
-
-func describeSource(s *ledger.Source) *SourcePart {
-	hash := ledger.Sum(s.Text)
-	return &SourcePart{hex.EncodeToString(hash[:]), len(s.Text)}
-}
-
-// DescribeAppointment converts an appointment or a withdrawal to its JSON form.
-func DescribeAppointment(a *ledger.Appoint) *Appointment {
-	return &Appointment{a.Contract, a.Organisation.String(), hex.EncodeToString(a.Key[:]), a.Role, a.Scope, a.Withdraw}
 }
 
 // CallOutcome is the part of a verdict that only contract calls have. The node reports it without a proof.

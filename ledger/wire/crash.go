@@ -24,18 +24,6 @@ func (h *Halt) String() string {
 	return fmt.Sprintf("halted: the node crashed twice at height %d, in transaction %s", h.Height, h.Transaction)
 }
 
-// CrashStatement describes a quorum's refusal of transactions that crashed the members' nodes.
-type CrashStatement struct {
-	Height       uint64   `json:"height"`
-	Block        string   `json:"block"`        // hash of the block's header, hex
-	Transactions []string `json:"transactions"` // ids, hex
-}
-
-// Release describes the end of an organisation's quarantine.
-type Release struct {
-	Organisation string `json:"organisation"` // id
-}
-
 // HexIDs returns key ids or transaction ids in hex.
 func HexIDs(ids []ledger.Hash) (out []string) {
 	for _, id := range ids {

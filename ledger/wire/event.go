@@ -12,7 +12,8 @@ import (
 )
 
 // Event is a log entry in JSON. [Describe] derives all fields except LogIndex from the bytes in Entry. A verifying
-// client checks those bytes and calls Describe itself.
+// client checks those bytes and calls Describe itself. An operation without a field of its own, such as a
+// registration, is only in those bytes; see [Event.Operations].
 type Event struct {
 	LogIndex    uint64          `json:"log_index"`
 	Kind        string          `json:"kind"`  // transaction, epoch, opening, write, or the operation's name
@@ -28,7 +29,7 @@ type Event struct {
 	Call        *Call           `json:"call,omitempty"`
 	Write       *Write          `json:"write,omitempty"`
 	Batch       *BatchSlice     `json:"batch,omitempty"`
-	Registered
+
 	BulkRevocations []BulkRevocationEffect `json:"bulk_revocations,omitempty"` // bulk revocations that took effect, directly or by this vote
 }
 
@@ -149,10 +150,10 @@ func Describe(index uint64, entry []byte) (Event, error) {
 		out.Kind = "epoch"
 		var h *ledger.Header
 		if h, err = e.Epoch.Header.Decode(); err == nil {
-			out.Epoch = &Epoch{h.Height, jsonTime(h.Time), e.Epoch.First}
+			out.Epoch = &Epoch{h.Height, JSONTime(h.Time), e.Epoch.First}
 		}
 	case e.Write != nil:
-		out.Kind, out.Write = "write", describeWrite(e.Write)
+		out.Write = describeWrite(e.Write)
 	case e.Opening != nil:
 		out.Kind = "opening"
 		out.Opening, err = describeOpening(e.Opening.Decoded)
@@ -192,44 +193,35 @@ func describeTx(index uint64, tx *ledger.TxEntry) (*Transaction, error) {
 
 func (out *Event) describeOp(op *ledger.OpEntry) error {
 	out.BulkRevocations = describeBulkRevocationEffects(&op.Effects)
-	_, args, err := ledger.ParseBody(op.Body)
+	kind, args, err := ledger.ParseBody(op.Body)
 	if err != nil {
 		return fmt.Errorf("describing an operation: %w", err)
 	}
+	out.Kind = kind.String()
 	switch a := args.(type) {
 	case ledger.LifecycleStep:
 		return out.describeLifecycle(a, op)
 	case *ledger.Publish:
-		out.Kind, out.Publication = "publish", describePublication(a, op)
+		out.Publication = describePublication(a, op)
 	case *ledger.Manifest:
-		out.Kind, out.Batch = ledger.OpBatch.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
+		out.Batch = &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
 	case *ledger.Rework:
-		out.Kind, out.Batch = ledger.OpRework.String(), &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
+		out.Batch = &BatchSlice{ID: a.Batch().String(), LineKey: hex.EncodeToString(a.LineKey[:])}
 	case *ledger.Foreign:
 		p := describePublication(&ledger.Publish{Profile: a.Profile}, op)
 		p.Certificate = ""
 		p.ForeignDevice = &ForeignDevice{a.Name(), fmt.Sprintf("%x", a.ID()), hex.EncodeToString(a.Certificate[:]), hex.EncodeToString(a.CA[:])}
-		out.Kind, out.Publication = ledger.OpForeign.String(), p
+		out.Publication = p
 	case *ledger.Issue:
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
-		out.Kind, out.Change = "status", describeChange(a, op)
+		out.Change = describeChange(a, op)
 	case *ledger.Call:
-		out.Kind, out.Call = "call", describeCall(a, op)
-	case *ledger.Consortium:
-		out.Kind = "consortium"
+		out.Call = describeCall(a, op)
 	case *ledger.Propose:
-		out.Kind, out.Proposal = "propose", describeProposal(a, proposer(op), op)
+		out.Proposal = describeProposal(a, proposer(op), op)
 	case *ledger.Vote:
-		out.Kind, out.Vote = "vote", describeVote(a, op)
-	default:
-		var id ledger.OrgID
-		if e := &op.Effects; len(e.Namespaces) == 1 {
-			id = e.Namespaces[0]
-		} else if e.Owner != nil {
-			id = *e.Owner
-		}
-		out.Kind, out.Registered = describeRegistration(args, id)
+		out.Vote = describeVote(a, op)
 	}
 	return nil
 }
@@ -238,8 +230,8 @@ func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntr
 	e := &op.Effects
 	target, previous := step.Follows()
 	event := &LifecycleEvent{Step: step.Op().String(), Key: hex.EncodeToString(target[:]), Previous: previous, By: e.Authority.String(),
-		Time: jsonTime(e.Time), Transaction: op.Tx}
-	out.Kind, out.Lifecycle = event.Step, event
+		Time: JSONTime(e.Time), Transaction: op.Tx}
+	out.Lifecycle = event
 	if e.Device != nil {
 		event.Device = hex.EncodeToString(e.Device[:])
 	}
@@ -280,7 +272,7 @@ func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntr
 }
 
 func (out *Event) describeIssue(a *ledger.Issue, op *ledger.OpEntry) {
-	out.Kind, out.Publication = ledger.OpIssue.String(), describePublication(ledger.PublicationOf(a), op)
+	out.Publication = describePublication(ledger.PublicationOf(a), op)
 	out.Publication.Attestation = hex.EncodeToString(a.Evidence[:])
 	if key := op.Effects.ServiceKey; key != nil {
 		out.Publication.ServiceKey = hex.EncodeToString(key[:])
@@ -302,7 +294,7 @@ func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 	sum := sha256.Sum256(p.Certificate)
 	out := &Publication{Certificate: hex.EncodeToString(sum[:]), Profile: p.Profile, Namespaces: []string{},
 		Evidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession), Protection: ledger.ProtectionName(0),
-		ProtocolVersion: e.ProtocolVersion, Time: jsonTime(e.Time), Transaction: op.Tx, Foreign: e.Foreign}
+		ProtocolVersion: e.ProtocolVersion, Time: JSONTime(e.Time), Transaction: op.Tx, Foreign: e.Foreign}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}
@@ -330,12 +322,12 @@ func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 func describeChange(c *ledger.StatusChange, op *ledger.OpEntry) *StatusChange {
 	e := &op.Effects
 	out := &StatusChange{Action: c.Action.String(), Scope: c.Scope.String(), Key: hex.EncodeToString(c.Target[:]), Reason: ledger.ReasonName(c.Reason),
-		By: e.Authority.String(), Ranges: []StatusRun{}, Time: jsonTime(e.Time), Transaction: op.Tx}
+		By: e.Authority.String(), Ranges: []StatusRun{}, Time: JSONTime(e.Time), Transaction: op.Tx}
 	for _, r := range e.Runs {
 		out.Ranges = append(out.Ranges, StatusRun{r.First, r.Count, r.Status.String()})
 	}
 	if c.Invalidity != nil {
-		t := jsonTime(*c.Invalidity)
+		t := JSONTime(*c.Invalidity)
 		out.Invalidity = &t
 	}
 	return out
@@ -344,6 +336,6 @@ func describeChange(c *ledger.StatusChange, op *ledger.OpEntry) *StatusChange {
 // maxJSONTime is the last second that RFC 3339 can represent, at the end of the year 9999.
 const maxJSONTime ledger.Millis = 253402300799_000
 
-// jsonTime converts a time for JSON, and caps it at maxJSONTime. The signer of a status change can state any time, and
+// JSONTime converts a time for JSON, and caps it at maxJSONTime. The signer of a status change can state any time, and
 // that must not make the entry impossible to serve. The entry's bytes keep the original value.
-func jsonTime(m ledger.Millis) time.Time { return min(m, maxJSONTime).Time() }
+func JSONTime(m ledger.Millis) time.Time { return min(m, maxJSONTime).Time() }

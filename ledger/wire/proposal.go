@@ -23,13 +23,6 @@ type Proposal struct {
 	Time       time.Time   `json:"time"`                   // block time
 }
 
-// Operation describes one operation of a proposal.
-type Operation struct {
-	Kind string `json:"kind"`
-	Body []byte `json:"body"` // the operation's bytes, base64
-	Registered
-}
-
 // Vote describes the log entry of a vote.
 type Vote struct {
 	Proposal uint64    `json:"proposal"` // log index of the proposal
@@ -38,11 +31,6 @@ type Vote struct {
 	Members  []uint64  `json:"members"`            // numbers of the voting members
 	Decision string    `json:"decision,omitempty"` // approved or rejected, if this vote decided the proposal
 	Time     time.Time `json:"time"`               // block time
-}
-
-// Withdrawal describes the withdrawal of a proposal, either as a log entry or as an operation in another proposal.
-type Withdrawal struct {
-	Proposal uint64 `json:"proposal"` // log index of the proposal
 }
 
 // ProposalStatus is the status of a proposal, as the node reports it.
@@ -124,31 +112,27 @@ func proposingOrganisation(id *ledger.OrgID) string {
 
 func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpEntry) *Proposal {
 	digest := ledger.Sum(op.Body)
-	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: jsonTime(p.Expires), Delay: uint64(p.Delay),
-		Time: jsonTime(op.Effects.Time)}
+	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: JSONTime(p.Expires), Delay: uint64(p.Delay),
+		Time: JSONTime(op.Effects.Time)}
 	if len(op.Effects.Members) == 0 {
 		out.By = proposingOrganisation(op.Effects.Owner)
 	}
 	seed := ledger.ProposalSeed(p.Nonce, out.Member)
 	for i, body := range p.Bodies {
-		o := Operation{Body: body}
-		if _, args, err := ledger.ParseBody(body); err == nil {
-			o.Kind, o.Registered = describeRegistration(args, ledger.RecordID(seed, uint16(i)))
-		}
-		out.Operations = append(out.Operations, o)
+		out.Operations = append(out.Operations, NewOperation(body, ledger.RecordID(seed, uint16(i))))
 	}
 	return out
 }
 
 func describeVote(v *ledger.Vote, op *ledger.OpEntry) *Vote {
 	return &Vote{Proposal: v.Proposal, Choice: v.Choice.String(), Digest: hex.EncodeToString(v.Digest[:]), Members: append([]uint64{}, op.Effects.Members...),
-		Decision: op.Effects.Decision.String(), Time: jsonTime(op.Effects.Time)}
+		Decision: op.Effects.Decision.String(), Time: JSONTime(op.Effects.Time)}
 }
 
 func DescribeProposalStatus(p *record.Proposal) ProposalStatus {
 	s := ProposalStatus{State: p.State.String(), Needed: p.Needed, Height: p.Height, Code: p.Code, Ended: p.LogIndex}
 	if p.State == ledger.ProposalWaiting {
-		due := jsonTime(p.Due())
+		due := JSONTime(p.Due())
 		s.Due = &due
 	}
 	if p.Code != 0 {
@@ -160,7 +144,7 @@ func DescribeProposalStatus(p *record.Proposal) ProposalStatus {
 // DescribeProposal returns the summary of the proposal at the given log index.
 func DescribeProposal(index uint64, p *record.Proposal) ProposalTitle {
 	t := ProposalTitle{LogIndex: index, Title: p.Title, Member: p.Member, By: proposingOrganisation(p.Organisation), Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
-		Expires: jsonTime(p.Expires), Status: DescribeProposalStatus(p)}
+		Expires: JSONTime(p.Expires), Status: DescribeProposalStatus(p)}
 	for _, v := range p.Votes {
 		switch v.Choice {
 		case ledger.Approve:

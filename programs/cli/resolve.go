@@ -123,15 +123,11 @@ func (r *Resolver) Organisation(ctx context.Context, name string) (ledger.OrgID,
 	if err != nil {
 		return ledger.OrgID{}, err
 	}
-	id, err := input.OrgID(org.ID)
-	if err != nil {
-		return id, err
-	}
 	if r.owners == nil {
 		r.owners = map[string]ledger.OrgID{}
 	}
-	r.owners[name] = id
-	return id, nil
+	r.owners[name] = org.ID
+	return org.ID, nil
 }
 
 // checkDevice checks that every certificate in a history has the given owner and serial.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/replay"
 	"github.com/quorate-pki/quorate/ledger"
@@ -272,7 +273,7 @@ func organisationID(ctx context.Context, c *client.Client, name string) (ledger.
 	if err != nil {
 		return ledger.OrgID{}, err
 	}
-	return input.OrgID(o.ID)
+	return o.ID, nil
 }
 
 // Scope returns the rule scope for the names of a profile and an organisation. An empty name selects all.
@@ -326,19 +327,8 @@ func (form *ruleForm) encode(f *Encoder) ([]byte, error) {
 		digest := ledger.TextHash(now.Text)
 		a.Replaces = &digest
 	case a.Text == "":
-		return nil, input.Usage(fmt.Errorf("there is no rule to remove for %s", ScopeName(scope, func(string) string { return form.Organisation })))
+		names := describe.Names{Record: func(string) string { return form.Organisation }}
+		return nil, input.Usage(fmt.Errorf("there is no rule to remove for %s", describe.RuleScope(scope, names)))
 	}
 	return ledger.EncodeBody(ledger.OpRule, a), nil
-}
-
-// ScopeName describes the certificates that a rule applies to.
-func ScopeName(s ledger.RuleScope, name func(id string) string) string {
-	who, what := "every organisation", "every profile"
-	if !s.Organisation.IsZero() {
-		who = "organisation " + name(s.Organisation.String())
-	}
-	if s.Profile != 0 {
-		what = "profile " + input.ProfileName(s.Profile)
-	}
-	return what + " of " + who
 }

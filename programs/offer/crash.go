@@ -56,14 +56,3 @@ func StatementFor(h *wire.Halt) (*ledger.CrashStatement, error) {
 	a.Transactions = slices.Compact(a.Transactions)
 	return a, nil
 }
-
-func describeCrash(op *ledger.CrashStatement) *Description {
-	x := summary("refuse transactions that crash the nodes at height %d", op.Height)
-	x.add("block", "%x", op.Block)
-	for _, id := range op.Transactions {
-		x.add("transaction", "%x", id)
-	}
-	x.add("effect", "the signers of these transactions are quarantined until the members release them")
-	x.add("warning", "sign only if your own node's /readyz names this block; halted nodes accept the statement even after it expires")
-	return x
-}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -16,10 +17,10 @@ import (
 // A Directory holds the ledger's records of the ids that an offer contains. The zero value is for working offline: it
 // shows every id in hexadecimal.
 type Directory struct {
-	orgs       []client.Organisation
-	namespaces []client.Namespace
-	keys       map[ledger.Hash]*record.RegisteredKey
-	devices    map[ledger.Hash]*client.Device
+	orgs    []client.Organisation
+	records map[string]string // names of organisations and namespaces, by hexadecimal id
+	keys    map[ledger.Hash]*record.RegisteredKey
+	devices map[ledger.Hash]*client.Device
 }
 
 // LookUpKeys returns a directory of all organisations and of the given keys.
@@ -27,6 +28,10 @@ func LookUpKeys(ctx context.Context, c *client.Client, ids []ledger.Hash) (d *Di
 	d = &Directory{keys: map[ledger.Hash]*record.RegisteredKey{}, devices: map[ledger.Hash]*client.Device{}}
 	if d.orgs, err = c.Organisations(ctx); err != nil {
 		return nil, err
+	}
+	d.records = map[string]string{}
+	for _, o := range d.orgs {
+		d.records[o.ID.String()] = o.Name
 	}
 	for _, id := range ids {
 		key, err := c.RegisteredKey(ctx, id)
@@ -56,8 +61,12 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 	if err != nil {
 		return nil, err
 	}
-	if d.namespaces, err = c.Namespaces(ctx); err != nil {
+	namespaces, err := c.Namespaces(ctx)
+	if err != nil {
 		return nil, err
+	}
+	for _, n := range namespaces {
+		d.records[n.ID.String()] = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 	}
 	found, err := c.Devices(ctx, devices)
 	if err != nil {
@@ -176,12 +185,7 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 func (d *Directory) IsDevice(key ledger.Hash) bool { return d.devices[key] != nil }
 
 // DeviceName returns the serial of the device with the given key, or else the key's id.
-func (d *Directory) DeviceName(key ledger.Hash) string {
-	if device := d.devices[key]; device != nil && device.Serial != "" {
-		return device.Serial
-	}
-	return fmt.Sprintf("key %x", key)
-}
+func (d *Directory) DeviceName(key ledger.Hash) string { return d.names().DeviceName(key) }
 
 func (d *Directory) org(id ledger.OrgID) *client.Organisation {
 	if i := slices.IndexFunc(d.orgs, func(o client.Organisation) bool { return o.ID == id }); i >= 0 {
@@ -197,13 +201,24 @@ func (d *Directory) orgName(id ledger.OrgID) string {
 	return "organisation " + id.String()
 }
 
-func (d *Directory) namespaceName(id ledger.OrgID) string {
-	for _, n := range d.namespaces {
-		if n.ID == id {
-			return ledger.NamespaceTypeName(n.Type) + ":" + n.Value
-		}
+// names returns the lookups for a description.
+func (d *Directory) names() describe.Names {
+	return describe.Names{
+		Record: func(id string) string { return d.records[id] },
+		Device: func(key ledger.Hash) *client.Device { return d.devices[key] },
+		Key: func(id ledger.Hash) string {
+			if d.keys[id] == nil && d.devices[id] == nil {
+				return ""
+			}
+			return d.KeyName(id)
+		},
+		Admins: func(id ledger.OrgID) []ledger.Hash {
+			if o := d.org(id); o != nil {
+				return adminIDs(o)
+			}
+			return nil
+		},
 	}
-	return id.String()
 }
 
 func adminIDs(o *client.Organisation) (ids []ledger.Hash) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/reason"
@@ -125,16 +126,36 @@ func (f *File) add(part *ledger.Offer) error {
 			f.Operations = append(f.Operations, plan)
 			continue
 		}
-		_, op, err := ledger.ParseBody(body)
+		kind, op, err := ledger.ParseBody(body)
 		if err != nil {
 			return err
 		}
-		if _, err := new(Directory).describe(op); err != nil {
-			return err
+		switch x := describe.Args(op, describe.Names{}); {
+		case !x.Offerable:
+			return reason.New(reason.OfferUnsupported, "an operation of type %s", kind)
+		case x.Err != nil:
+			return x.Err
 		}
 		f.Operations = append(f.Operations, op)
 	}
 	return nil
+}
+
+// Describe returns a description of each operation of the offer, with the names that d knows and the warnings for a
+// signer.
+func (f *File) Describe(d *Directory) []describe.Description {
+	out, names := make([]describe.Description, len(f.Operations)), d.names()
+	for i, op := range f.Operations {
+		x := describe.Args(op, names)
+		if x.Advice != "" {
+			x.Details = append(x.Details, describe.Detail{Label: "warning", Value: x.Advice})
+		}
+		if err := d.CheckCurrent(op); err != nil {
+			x.Details = append(x.Details, describe.Detail{Label: "warning", Value: err.Error()})
+		}
+		out[i] = *x
+	}
+	return out
 }
 
 // Format returns the contents of the file.

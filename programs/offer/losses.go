@@ -2,23 +2,21 @@ package offer
 
 import (
 	"bytes"
-	"encoding/hex"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Losses describes what an operation takes away, and from which organisation: transferred or ended namespaces, and
 // bulk-revoked certificates. A failed lookup is one of the lines and is not an error, because the operation itself is verified.
-func (h *Registry) Losses(o wire.Operation) (lines []string) {
+func (h *Registry) Losses(args any) (lines []string) {
 	var err error
-	switch {
-	case o.NamespaceChange != nil:
-		lines, err = h.lostNames(o.NamespaceChange)
-	case o.BulkRevocation != nil:
-		lines, err = h.lostCertificates(o.BulkRevocation)
+	switch op := args.(type) {
+	case *ledger.NamespaceChange:
+		lines, err = h.lostNames(op)
+	case *ledger.BulkRevocation:
+		lines, err = h.lostCertificates(op)
 	}
 	if err != nil {
 		lines = append(lines, fmt.Sprintf("! cannot determine what this operation removes: %s", err))
@@ -26,7 +24,7 @@ func (h *Registry) Losses(o wire.Operation) (lines []string) {
 	return lines
 }
 
-func (h *Registry) lostNames(c *wire.NamespaceChange) (lines []string, _ error) {
+func (h *Registry) lostNames(c *ledger.NamespaceChange) (lines []string, _ error) {
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
@@ -35,7 +33,7 @@ func (h *Registry) lostNames(c *wire.NamespaceChange) (lines []string, _ error) 
 		return nil, err
 	}
 	for _, n := range all {
-		if n.Ended == 0 && n.ID.String() == c.Namespace {
+		if n.Ended == 0 && n.ID == c.Namespace {
 			lines = append(lines, fmt.Sprintf("- namespace %s %s of %s%s",
 				ledger.NamespaceTypeName(n.Type), n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
 		}
@@ -43,15 +41,12 @@ func (h *Registry) lostNames(c *wire.NamespaceChange) (lines []string, _ error) 
 	return lines, nil
 }
 
-func (h *Registry) lostCertificates(c *wire.BulkRevocation) (lines []string, _ error) {
-	target, err := hex.DecodeString(c.Target)
-	if err != nil {
-		return nil, fmt.Errorf("decoding the target of the bulk revocation: %w", err)
-	}
+func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _ error) {
+	target := c.Target
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
-	whose, endorsers := "this "+c.Scope, [][]byte{target}
+	whose, endorsers := "this "+c.Scope.String(), [][]byte{target}
 	switch len(target) {
 	case len(ledger.OrgID{}):
 		whose = h.Name(ledger.OrgID(target))

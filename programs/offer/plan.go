@@ -22,12 +22,3 @@ func (f *File) Transaction() (*ledger.Parsed, error) {
 	}
 	return ledger.ParseSubmission(s.Encode(), ledger.ForLedger)
 }
-
-func describePlan(p *layout.Plan) *Description {
-	x := summary("continue the channel in log %d after a lost quorum", p.Log)
-	x.add("last block", "height %d of log %d, from %s", p.Start.Height, p.Start.Log, timestamp(p.Time.Time()))
-	x.add("entries kept", "%d, with root %x", p.Size, p.Root)
-	x.add("effect", "every later entry is lost for good, including revocations")
-	x.add("warning", "sign only if quorate node continue check accepts this plan with every copy of the log that you can get")
-	return x
-}

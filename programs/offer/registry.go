@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // Registry reads the registered organisations and namespaces, and verifies each against the log entry that registered
@@ -132,13 +130,4 @@ func UnverifiedNote(changed bool) string {
 		return "  unverified: changed since registration"
 	}
 	return ""
-}
-
-// DescribeControl describes how control of a namespace was checked. The ledger accepts a namespace without evidence, so
-// the result says explicitly if there is none.
-func DescribeControl(e *wire.Evidence) string {
-	if e == nil {
-		return "not stated"
-	}
-	return fmt.Sprintf("%s, checked %s, document SHA-256 %s", e.Method, e.Checked.Format(time.RFC3339), e.Document)
 }

@@ -32,20 +32,20 @@ func (h *Registry) Serials() (out []serials, err error) {
 // After returns the serial prefixes that will be active once the operations have taken effect. It modifies all.
 func After(all []serials, operations []wire.Operation) []serials {
 	for _, o := range operations {
-		if n := o.Namespace; n != nil && n.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) {
-			all = append(all, serials{id: n.ID, Owner: n.Owner, Prefix: n.Value, Comes: true})
+		if n := wire.ArgsOf[ledger.Namespace](o); n != nil && n.Type == ledger.NamespaceSerial {
+			all = append(all, serials{id: o.ID, Owner: n.Owner.String(), Prefix: n.Value, Comes: true})
 		}
-		c := o.NamespaceChange
+		c := wire.ArgsOf[ledger.NamespaceChange](o)
 		if c == nil {
 			continue
 		}
-		i := slices.IndexFunc(all, func(s serials) bool { return s.id == c.Namespace })
+		i := slices.IndexFunc(all, func(s serials) bool { return s.id == c.Namespace.String() })
 		switch {
 		case i < 0: // not a serial prefix
-		case c.Owner == "":
+		case c.Owner == nil:
 			all = slices.Delete(all, i, i+1)
 		default:
-			all[i].Owner, all[i].Comes, all[i].Changed = c.Owner, true, false
+			all[i].Owner, all[i].Comes, all[i].Changed = c.Owner.String(), true, false
 		}
 	}
 	return all

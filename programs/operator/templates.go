@@ -3,7 +3,6 @@ package operator
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -195,10 +194,7 @@ func deviceID(ctx context.Context, env *component.Env, device string) (ledger.Ha
 	if err != nil {
 		return ledger.Hash{}, err
 	}
-	var owner ledger.OrgID
-	id, err := hex.DecodeString(org.ID)
-	copy(owner[:], id)
-	return ledger.Device(owner, ledger.DeviceSerial, serial), err
+	return ledger.Device(org.ID, ledger.DeviceSerial, serial), nil
 }
 
 func texts[T fmt.Stringer](values []T) (out []string) {

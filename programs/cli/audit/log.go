@@ -187,8 +187,6 @@ func eventLine(e wire.Event, name func(id string) string) string {
 			line += ", to key " + x.NewKey
 		}
 		return line
-	case e.Batch != nil:
-		return fmt.Sprintf("%s %s  line key %s", head, e.Batch.ID, e.Batch.LineKey)
 	case e.Publication != nil && e.Publication.ForeignDevice != nil:
 		return fmt.Sprintf("%s %q  operator %s", head, e.Publication.ForeignDevice.Name, name(e.Publication.Owner))
 	case e.Publication != nil:
@@ -213,22 +211,10 @@ func eventLine(e wire.Event, name func(id string) string) string {
 		return fmt.Sprintf("%s %s %s  by %s", head, e.Call.Contract, cli.Printable(e.Call.Command), e.Call.Submitter)
 	case e.Write != nil:
 		return fmt.Sprintf("%s %s %s", head, e.Write.Contract, cli.Printable(e.Write.Key))
-	case e.Appointment != nil:
-		a := e.Appointment
-		return fmt.Sprintf("%s %s  key %s  role %q  withdrawn: %t", head, a.Contract, a.Key, a.Role, a.Withdraw)
-	case e.CallRight != nil:
-		c := e.CallRight
-		return fmt.Sprintf("%s %s  key %s  removed: %t", head, ledger.CallRight(c.Right), c.Key, c.Remove)
-	case e.Deployment != nil:
-		return fmt.Sprintf("%s %s  version %d", head, e.Deployment.Name, e.Deployment.Version)
-	case e.CA != nil:
-		return fmt.Sprintf("%s %s  owner %s  until %s", head, e.CA.Certificate, name(e.CA.Owner), e.CA.Expires.Format(time.RFC3339))
-	case e.Proposal != nil, e.Vote != nil, e.Withdrawal != nil, e.CrashStatement != nil:
-		return fmt.Sprintf("%s %s", head, decision(e, nil))
 	case e.Opening != nil:
 		return fmt.Sprintf("%s log %d  continues from height %d of log %d, sealed by %d keys", head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))
 	case e.Epoch != nil:
 		return fmt.Sprintf("%s height %d  %s", head, e.Epoch.Height, e.Epoch.Time.Format(time.RFC3339Nano))
 	}
-	return strings.TrimRight(head, " ")
+	return head + " " + decision(e, nil, name)
 }

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -9,11 +10,9 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client/audit"
-	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/gov"
-	"github.com/quorate-pki/quorate/programs/cli/org"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -112,16 +111,16 @@ func reportText(r *audit.Report) []byte {
 	for _, m := range slices.Concat(r.Members, r.Former) {
 		names[m.Number] = m.Name
 	}
-	var named []string // The text shows names. The JSON form has the ids.
+	named := map[string]string{} // The text shows names. The JSON form has the ids.
 	for _, o := range r.Organisations {
-		named = append(named, "organisation "+o.ID, "organisation "+o.Name)
+		named[o.ID] = o.Name
 		for _, n := range o.Namespaces {
-			named = append(named, n.ID, n.Type+":"+n.Value)
+			named[n.ID] = n.Type + ":" + n.Value
 		}
 	}
-	by := strings.NewReplacer(named...)
+	name := func(id string) string { return cmp.Or(named[id], id) }
 	for _, e := range r.Decisions {
-		fmt.Fprintf(&b, "log index %-8d %s\n", e.LogIndex, cli.Printable(by.Replace(decision(e, names))))
+		fmt.Fprintf(&b, "log index %-8d %s\n", e.LogIndex, cli.Printable(decision(e, names, name)))
 	}
 
 	if len(r.Cleared) > 0 {
@@ -160,7 +159,7 @@ func printOrganisation(w io.Writer, o audit.OrganisationRow) {
 
 // decision describes in one line what the members, or an organisation's admins, decided in a log entry. names maps
 // member numbers to names, and may be nil.
-func decision(e wire.Event, names map[uint64]string) string {
+func decision(e wire.Event, names map[uint64]string, name func(id string) string) string {
 	member := func(n uint64) string {
 		if names[n] != "" {
 			return names[n]
@@ -168,20 +167,11 @@ func decision(e wire.Event, names map[uint64]string) string {
 		return fmt.Sprintf("member %d", n)
 	}
 	switch {
-	case e.Kind == "consortium":
-		return "the consortium was bootstrapped"
-	case e.Deployment != nil:
-		return "contract " + e.Deployment.Name + " was deployed in genesis"
 	case e.Opening != nil:
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
-	case e.CrashStatement != nil:
-		return fmt.Sprintf("a quorum refused transactions that crashed the nodes at height %d: %s", e.CrashStatement.Height, strings.Join(e.CrashStatement.Transactions, ", "))
 	case e.Proposal != nil:
-		var what []string
-		for _, o := range e.Proposal.Operations {
-			what = append(what, gov.DescribeOperation(o))
-		}
-		return fmt.Sprintf("%s  %s proposed %q: %s", e.Proposal.Time.Format(time.RFC3339), member(e.Proposal.Member), e.Proposal.Title, strings.Join(what, "; "))
+		return fmt.Sprintf("%s  %s proposed %q: %s", e.Proposal.Time.Format(time.RFC3339), member(e.Proposal.Member),
+			e.Proposal.Title, describeOperations(e, name))
 	case e.Vote != nil:
 		var who []string
 		for _, n := range e.Vote.Members {
@@ -192,29 +182,26 @@ func decision(e wire.Event, names map[uint64]string) string {
 			line += ", which is now " + e.Vote.Decision
 		}
 		for _, c := range e.BulkRevocations {
-			line += fmt.Sprintf("; %s %s bulk-revoked from log index %d, reason %s: certificates revoked %d", c.Scope, c.Target, c.From, c.Reason, c.Entries)
-		}
-		return line
-	case e.Withdrawal != nil:
-		return fmt.Sprintf("proposal %d was withdrawn", e.Withdrawal.Proposal)
-	case e.CA != nil:
-		return fmt.Sprintf("organisation %s registered CA certificate %s until %s", e.CA.Owner, e.CA.Certificate, e.CA.Expires.Format(time.RFC3339))
-	case e.LineKey != nil:
-		x := e.LineKey
-		line := fmt.Sprintf("organisation %s registered line key %s: namespaces %s; profiles %s; %d publications a day, %d in total", x.Owner, x.ID,
-			strings.Join(x.Namespaces, ", "), input.ProfileNames(x.Profiles), x.QuotaDay, x.QuotaTotal)
-		if only := org.LineLimits(x); only != "" {
-			line += "; only " + only
+			line += fmt.Sprintf("; %s %s bulk-revoked from log index %d, reason %s: certificates revoked %d",
+				c.Scope, name(c.Target), c.From, c.Reason, c.Entries)
 		}
 		return line
 	case len(e.BulkRevocations) > 0:
 		var what []string
 		for _, c := range e.BulkRevocations {
-			what = append(what, fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d", c.Scope, c.Target, c.By, c.From, c.Reason, c.Entries))
+			what = append(what, fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d",
+				c.Scope, name(c.Target), c.By, c.From, c.Reason, c.Entries))
 		}
 		return strings.Join(what, "; ")
-	case e.Registered != (wire.Registered{}):
-		return gov.DescribeOperation(wire.Operation{Registered: e.Registered})
 	}
-	return e.Kind
+	return describeOperations(e, name)
+}
+
+// describeOperations describes the operations that an entry contains or proposes, on one line.
+func describeOperations(e wire.Event, name func(id string) string) string {
+	var lines []string
+	for _, o := range e.Operations() {
+		lines = append(lines, describe.Operation(o, describe.Names{Record: name}).Line())
+	}
+	return strings.Join(lines, "; and ")
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
-	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -105,7 +105,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", status.Status)
 	}
 	status.Print(x.out)
-	if !offer.Blocklists(&change.StatusChange) || published.Profile == ledger.OperatorProfile {
+	if !describe.Blocklists(&change.StatusChange) || published.Profile == ledger.OperatorProfile {
 		return nil
 	}
 	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Status.Size-1)
@@ -229,7 +229,7 @@ func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.CertificateR
 	j.SetResult(done.Code, "")
 	if done.Status != nil {
 		j.Status = cli.ShowStatus(nil, done.Status.VerifiedStatus)
-		if change := x.changeFor(j.Name); offer.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
+		if change := x.changeFor(j.Name); describe.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
 			if more := cli.DescribeNewKey(ctx, x.c, key, done.Status.Size-1); more != "" {
 				j.Detail = "its device " + more
 				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))

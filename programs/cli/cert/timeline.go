@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -119,7 +119,7 @@ func printPublication(w io.Writer, c *client.VerifiedCertificateHistory) {
 		fmt.Fprintf(w, "foreign      %s\n", cli.VendorAbsent)
 	}
 	for _, g := range grants(c) {
-		printGrant(w, g)
+		printGrant(w, g, p)
 	}
 	if p.Batch != "" {
 		fmt.Fprintf(w, "batch        %s\n", p.Batch)
@@ -195,7 +195,7 @@ func refusedRequest(certificate string, r wire.Refused) string {
 
 // A grant is a registration that authorised a publication, with a description of its place in the log.
 type grant struct {
-	wire.Registered
+	wire.Operation
 	where string
 }
 
@@ -213,11 +213,11 @@ func grants(e *client.VerifiedCertificateHistory) (out []grant) {
 		switch {
 		case g.Vote != nil:
 		case g.Proposal == nil:
-			out = append(out, grant{g.Registered, fmt.Sprintf("log index %d", g.LogIndex)})
+			out = append(out, grant{g.Operations()[0], fmt.Sprintf("log index %d", g.LogIndex)})
 		default:
 			for _, o := range g.Proposal.Operations {
-				if o.Organisation != nil && o.Organisation.ID == p.Owner || o.Namespace != nil && slices.Contains(p.Namespaces, o.Namespace.ID) {
-					out = append(out, grant{o.Registered, fmt.Sprintf("log index %d, decided at log index %d", g.LogIndex, decided[g.LogIndex])})
+				if o.ID == p.Owner || slices.Contains(p.Namespaces, o.ID) {
+					out = append(out, grant{o, fmt.Sprintf("log index %d, decided at log index %d", g.LogIndex, decided[g.LogIndex])})
 				}
 			}
 		}
@@ -225,22 +225,26 @@ func grants(e *client.VerifiedCertificateHistory) (out []grant) {
 	return out
 }
 
-func printGrant(w io.Writer, g grant) {
-	switch {
-	case g.Organisation != nil:
-		cli.PrintLine(w, "owner        %s (%s), %s, registered at %s", g.Organisation.Name, g.Organisation.LegalName, g.Organisation.ID, g.where)
-	case g.LineKey != nil && slices.Contains(g.LineKey.Rights, "issue"):
-		cli.PrintLine(w, "issuer       service key %s, registered at %s", g.LineKey.ID, g.where)
-	case g.LineKey != nil:
-		cli.PrintLine(w, "endorser     line key %s, registered at %s", g.LineKey.ID, g.where)
-	case g.CA != nil:
-		cli.PrintLine(w, "endorser     CA key %s, certificate %s, registered at %s", g.CA.Key, g.CA.Certificate, g.where)
-	case g.Namespace != nil:
-		control := ""
-		if g.Namespace.Evidence != nil {
-			control = ", control: " + offer.DescribeControl(g.Namespace.Evidence)
+// printGrant says which part a registration had in the publication p.
+func printGrant(w io.Writer, g grant, p *wire.Publication) {
+	switch a := g.Args().(type) {
+	case *ledger.Organisation:
+		cli.PrintLine(w, "owner        %s (%s), %s, registered at %s", a.Name, a.LegalName, g.ID, g.where)
+	case *ledger.LineKey:
+		role := "endorser     line key"
+		if a.Rights&ledger.RightIssue != 0 {
+			role = "issuer       service key"
 		}
-		cli.PrintLine(w, "namespace    %s %s, granted at %s%s", g.Namespace.Type, g.Namespace.Value, g.where, control)
+		cli.PrintLine(w, "%s %x, registered at %s", role, ledger.Sum(a.SPKI), g.where)
+	case *ledger.CA:
+		cli.PrintLine(w, "endorser     CA key %s, certificate %s, registered at %s", p.Endorser, p.CA, g.where)
+	case *ledger.Namespace:
+		control := ""
+		if a.Evidence != nil {
+			control = ", control: " + describe.Control(a.Evidence)
+		}
+		cli.PrintLine(w, "namespace    %s %s, granted at %s%s",
+			ledger.NamespaceTypeName(a.Type), a.Value, g.where, control)
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/offer"
@@ -23,8 +22,12 @@ import (
 
 // A role is a row of "quorate contract roles".
 type role struct {
-	*wire.Appointment
-	givenBy string
+	Contract     string `json:"contract"`
+	Organisation string `json:"organisation"` // id
+	Key          string `json:"key"`          // id
+	Role         string `json:"role"`
+	Scope        string `json:"scope,omitempty"`
+	givenBy      string
 }
 
 func newRoles() *cobra.Command {
@@ -57,7 +60,8 @@ reported by the node and is not verified.`,
 		_, err = orgs.Organisations()
 		roles := []role{}
 		for _, a := range list {
-			roles = append(roles, role{wire.DescribeAppointment(&a), orgs.Name(a.Organisation)})
+			roles = append(roles, role{Contract: a.Contract, Organisation: a.Organisation.String(),
+				Key: fmt.Sprintf("%x", a.Key), Role: a.Role, Scope: a.Scope, givenBy: orgs.Name(a.Organisation)})
 		}
 		return roles, err
 	}, cli.Rows([]string{"KEY", "ROLE", "SCOPE", "GIVEN BY"}, func(r role) []any { return []any{r.Key, r.Role, r.Scope, r.givenBy} }))

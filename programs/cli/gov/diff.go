@@ -1,7 +1,6 @@
 package gov
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -9,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -24,42 +23,45 @@ func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
 	ctx := s.cmd.Context()
 	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
-		line := describeOperation(o, names.name)
+		args := o.Args()
+		// The description has no id. That depends on the proposal's nonce, so the real proposal will have another.
+		line := describe.Operation(wire.Operation{Body: o.Body}, names.lookups()).Line()
 		if names.err != nil {
 			return names.err
 		}
-		switch {
-		case o.Parameters != nil:
-			fmt.Fprintf(w, "- %s\n", describeParameters(s.channel.ProtocolVersion, s.channel.Delay))
-		case o.MemberSet != nil:
-			if printMemberSetChange(w, s.set, o.Body) == nil { // Otherwise the ledger refuses the proposal and says why.
-				fmt.Fprintf(w, "- member set %d: %d of %s\n", s.set.Number, s.set.Quorum, memberNames(s.set))
-			}
-		case o.Organisation != nil:
-			// The id depends on the proposal's nonce, so the real proposal will have a different one.
-			line = strings.Replace(line, ", id "+o.Organisation.ID, "", 1)
-		case o.OrganisationChange != nil:
-			if err := s.printReplacedSettings(w, o.OrganisationChange, names.name); err != nil {
-				return err
-			}
+		if err := s.printReplaced(w, args, names.lookups()); err != nil {
+			return err
 		}
-		cli.PrintLines(w, holdings.Losses(o))
+		cli.PrintLines(w, holdings.Losses(args))
 		fmt.Fprintf(w, "+ %s\n", line)
-		warnUnknownVersion(w, s.channel.ProtocolVersion, o.Parameters)
-		if o.Rule != nil {
-			cli.PrintCode(w, "", ruleChange(ctx, s.client, o.Rule))
+		switch op := args.(type) {
+		case *ledger.Parameters:
+			warnUnknownVersion(w, s.channel.ProtocolVersion, op)
+		case *ledger.RuleChange:
+			cli.PrintCode(w, "", ruleChange(ctx, s.client, op))
 		}
 	}
 	return nil
 }
 
-// printMemberSetChange prints how the member set in an operation's body differs from the current one.
-func printMemberSetChange(w io.Writer, now *ledger.MemberSet, body []byte) error {
-	_, args, err := ledger.ParseBody(body)
-	change, ok := args.(*ledger.MemberSetChange)
-	if err != nil || !ok {
-		return errors.Join(err, errors.New("the operation does not change the member set"))
+// printReplaced prints the current values that an operation would replace.
+func (s *session) printReplaced(w io.Writer, args any, names describe.Names) error {
+	switch op := args.(type) {
+	case *ledger.Parameters:
+		now := &ledger.Parameters{Version: s.channel.ProtocolVersion, Delay: s.channel.Delay}
+		fmt.Fprintf(w, "- %s\n", describe.Args(now, names).Line())
+	case *ledger.MemberSetChange:
+		if printMemberSetChange(w, s.set, op) == nil { // Otherwise the ledger refuses the proposal and says why.
+			fmt.Fprintf(w, "- member set %d: %d of %s\n", s.set.Number, s.set.Quorum, memberNames(s.set))
+		}
+	case *ledger.OrganisationChange:
+		return s.printReplacedSettings(w, op, names)
 	}
+	return nil
+}
+
+// printMemberSetChange prints how the member set in an operation differs from the current one.
+func printMemberSetChange(w io.Writer, now *ledger.MemberSet, change *ledger.MemberSetChange) error {
 	next, err := ledger.ParseMemberSet(change.Document)
 	if err != nil {
 		return err
@@ -69,34 +71,32 @@ func printMemberSetChange(w io.Writer, now *ledger.MemberSet, body []byte) error
 }
 
 // printReplacedSettings prints the current values of the organisation's settings that next would change.
-func (s *session) printReplacedSettings(w io.Writer, next *wire.OrganisationChange, name nameFunc) error {
-	id, err := input.OrgID(next.Organisation)
-	if err != nil {
-		return err
-	}
+func (s *session) printReplacedSettings(w io.Writer, next *ledger.OrganisationChange, names describe.Names) error {
+	id := next.Organisation
 	var now record.Org
 	if found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now); !found || err != nil {
 		return err
 	}
 	old := *next
 	replace(&old.LegalName, now.LegalName)
-	replace(&old.Roles, ledger.RoleNames(now.Roles))
+	replace(&old.Roles, now.Roles)
 	replace(&old.Profiles, now.Profiles)
 	replace(&old.QuotaDay, now.QuotaDay)
 	replace(&old.QuotaTotal, now.QuotaTotal)
 	replace(&old.AllowanceMiB, now.Allowance()>>20)
 	replace(&old.SM2, now.SM2)
 	replace(&old.LegacyRSA, now.LegacyRSA)
-	if old.State != "" {
-		old.State = now.State.String()
-	}
-	if len(old.Admins) > 0 {
-		old.Admins, old.AdminsNeeded = nil, now.AdminM
+	replace(&old.State, now.State)
+	old.Admins = nil
+	x := describe.Args(&old, names)
+	if len(next.Admins) > 0 {
+		admins := fmt.Sprintf("%d of %d admins", now.AdminM, len(now.AdminKeys))
+		x.Details = append(x.Details, describe.Detail{Label: "signatures", Value: admins})
 		for _, spki := range now.AdminKeys {
-			old.Admins = append(old.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
+			x.Details = append(x.Details, describe.Detail{Label: "key", Value: fmt.Sprintf("%x", ledger.Sum(spki))})
 		}
 	}
-	fmt.Fprintf(w, "- %s\n", describeOrgChange(&old, name))
+	fmt.Fprintf(w, "- %s\n", x.Line())
 	return nil
 }
 
@@ -105,38 +105,6 @@ func replace[T any](setting **T, value T) {
 	if *setting != nil {
 		*setting = &value
 	}
-}
-
-// describeOrgChange returns a one-line description of the settings in x.
-func describeOrgChange(x *wire.OrganisationChange, name nameFunc) string {
-	to := slices.Concat(setting("legal name %s", x.LegalName), setting("%d certificates per day", x.QuotaDay),
-		setting("%d certificates in total", x.QuotaTotal), setting("SM2 %v", x.SM2), setting("legacy RSA %v", x.LegacyRSA))
-	if x.AllowanceMiB != nil && *x.AllowanceMiB == 0 {
-		to = append(to, "the default allowance")
-	} else {
-		to = append(to, setting("an allowance of %d MiB per day", x.AllowanceMiB)...)
-	}
-	if x.Roles != nil {
-		to = append(to, "roles "+strings.Join(*x.Roles, ", "))
-	}
-	if x.Profiles != nil {
-		to = append(to, "profiles "+input.ProfileNames(*x.Profiles))
-	}
-	if x.State != "" {
-		to = append(to, "state "+x.State)
-	}
-	if len(x.Admins) > 0 {
-		to = append(to, fmt.Sprintf("%d of %d admins: %s", x.AdminsNeeded, len(x.Admins), strings.Join(x.Admins, ", ")))
-	}
-	return cli.Printable(fmt.Sprintf("organisation-change of %s: %s", name(x.Organisation), strings.Join(to, "; ")))
-}
-
-// setting describes an optional setting. The result is empty if the setting is absent.
-func setting[T any](format string, value *T) []string {
-	if value == nil {
-		return nil
-	}
-	return []string{fmt.Sprintf(format, *value)}
 }
 
 // printConsequences prints the effects of operations that a reader would not see in the operations themselves. If one
@@ -155,12 +123,12 @@ func (s *session) printConsequences(w io.Writer, operations []wire.Operation) (b
 func (s *session) warnOfShorterDelay(w io.Writer, operations []wire.Operation) {
 	now := cli.Milliseconds(uint64(s.channel.Delay))
 	for _, o := range operations {
-		switch {
-		case o.Parameters == nil || o.Parameters.Delay >= s.channel.Delay:
-		case o.Parameters.Delay == 0:
+		switch p := wire.ArgsOf[ledger.Parameters](o); {
+		case p == nil || p.Delay >= s.channel.Delay:
+		case p.Delay == 0:
 			fmt.Fprintf(w, "! removes the minimum activation delay of %s\n", now)
 		default:
-			fmt.Fprintf(w, "! shortens the minimum activation delay from %s to %s\n", now, cli.Milliseconds(uint64(o.Parameters.Delay)))
+			fmt.Fprintf(w, "! shortens the minimum activation delay from %s to %s\n", now, cli.Milliseconds(uint64(p.Delay)))
 		}
 	}
 }
@@ -185,7 +153,8 @@ func refuseAllFlag(cmd *cobra.Command) {
 // line key to publish a certificate whose only name is a serial in the overlap.
 func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) error {
 	if !slices.ContainsFunc(operations, func(o wire.Operation) bool {
-		return o.Namespace != nil && o.Namespace.Type == ledger.NamespaceTypeName(ledger.NamespaceSerial) || o.NamespaceChange != nil && o.NamespaceChange.Owner != ""
+		granted, changed := wire.ArgsOf[ledger.Namespace](o), wire.ArgsOf[ledger.NamespaceChange](o)
+		return granted != nil && granted.Type == ledger.NamespaceSerial || changed != nil && changed.Owner != nil
 	}) {
 		return nil
 	}
@@ -199,8 +168,8 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) 
 		names[id.String()] = o.Name
 	}
 	for _, o := range operations {
-		if o.Organisation != nil {
-			names[o.Organisation.ID] = o.Organisation.Name
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			names[o.ID] = org.Name
 		}
 	}
 	all = offer.After(all, operations)

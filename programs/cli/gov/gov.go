@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -66,8 +67,9 @@ To stop another's proposal, propose a "withdrawal" operation.`,
 // A shownProposal is the result of "quorate gov show".
 type shownProposal struct {
 	*wire.ProposalPage
-	Keys      []governance.Key `json:"keys"`
-	Contracts []contractReview `json:"contracts,omitempty"`
+	Operations []*describe.Description `json:"operations"`
+	Keys       []describe.Key          `json:"keys"`
+	Contracts  []contractReview        `json:"contracts,omitempty"`
 }
 
 func newGovShow() *cobra.Command {
@@ -93,12 +95,12 @@ later votes, and whether an approved proposal is waiting, in effect or has faile
 			return nil, err
 		}
 		operations := p.Proposal.Proposal.Operations
-		keys, err := s.show(s.out, p)
+		described, err := s.show(s.out, p)
 		if err == nil && governance.Pending(p.Status) {
 			s.printConsequences(s.out, operations)
 			s.printReadiness(s.out, operations)
 		}
-		return &shownProposal{p, keys, s.contracts}, err
+		return &shownProposal{p, described, keysOf(described), s.contracts}, err
 	}, func(w io.Writer, p *shownProposal) error {
 		_, err := fmt.Fprintf(w, "state     %s%s\n", cli.Status(w, stateName(p.Status)), stateDetail(p.ProposalPage))
 		return err

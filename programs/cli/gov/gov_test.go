@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
@@ -64,13 +65,13 @@ func TestCommands(t *testing.T) {
 	var proposed struct{ Proposal uint64 }
 	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "New Cells", "--approve", "--json", file), &proposed)
 	index := fmt.Sprint(proposed.Proposal)
-	wantKeys := []governance.Key{{Owner: "new-cells", Role: "admin 1", Algorithm: "P-256", ID: keys[0].ID},
+	wantKeys := []describe.Key{{Owner: "new-cells", Role: "admin 1", Algorithm: "P-256", ID: keys[0].ID},
 		{Owner: "new-cells", Role: "admin 2", Algorithm: "Ed25519", ID: keys[1].ID}}
 	lines := []string{"admin 1 of new-cells: P-256, key id " + keys[0].ID, "admin 2 of new-cells: Ed25519, key id " + keys[1].ID}
 	contains(run(cli.ExitYes, "gov", "show", index), lines...)
 	contains(run(cli.ExitYes, "gov", "approve", signer("ca-b"), index), lines...)
 	for _, args := range [][]string{{"gov", "show", "--json", index}, {"gov", "approve", "--json", signer("ca-c"), index}} {
-		var got struct{ Keys []governance.Key }
+		var got struct{ Keys []describe.Key }
 		if decode(run(cli.ExitYes, args...), &got); !slices.Equal(got.Keys, wantKeys) {
 			t.Errorf("%v: keys %v, want %v", args, got.Keys, wantKeys)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -82,7 +83,7 @@ func printMemberChanges(out io.Writer, now, next *ledger.MemberSet) {
 		}
 		for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 			if string(old.Keys[p]) != string(m.Keys[p]) {
-				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, governance.PurposeName(p), ledger.Sum(m.Keys[p]))
+				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, describe.PurposeName(p), ledger.Sum(m.Keys[p]))
 			}
 		}
 	}
@@ -116,7 +117,7 @@ The fingerprint is that of a trust policy that is issued now.`,
 func printMembers(w io.Writer, s *governance.MemberSet) error {
 	headers := []string{"NUMBER", "NAME"}
 	for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
-		headers = append(headers, strings.ToUpper(governance.PurposeName(p)))
+		headers = append(headers, strings.ToUpper(describe.PurposeName(p)))
 	}
 	table := cli.NewTable(headers...)
 	for _, m := range s.Members {

@@ -143,10 +143,11 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 	if code := results[0].Code; !code.OK() {
 		return nil, s.refused(body, code)
 	}
-	keys, err := s.proposalKeys(operations)
+	described, err := s.describeAll(operations)
 	if err != nil {
 		return nil, err
 	}
+	keys := keysOf(described)
 	signing.PrintKeys(s.out, labelWidth, keys)
 	return cli.Summarise(object{"dry_run": true, "changes": changes.String(), "keys": keys},
 		"dry run: the ledger would accept this proposal; nothing was written"), nil

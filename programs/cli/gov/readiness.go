@@ -80,16 +80,16 @@ func (r *readiness) print(w io.Writer) {
 // proposedVersion returns the protocol version that operations would set, or 0 if they set none.
 func proposedVersion(operations []wire.Operation) (version uint64) {
 	for _, o := range operations {
-		if o.Parameters != nil {
-			version = max(version, o.Parameters.Version)
+		if p := wire.ArgsOf[ledger.Parameters](o); p != nil {
+			version = max(version, p.Version)
 		}
 	}
 	return version
 }
 
 // warnUnknownVersion prints a warning if r sets a protocol version that this build does not support.
-func warnUnknownVersion(w io.Writer, current uint64, r *wire.Parameters) {
-	if r != nil && r.Version > max(current, ledger.NewestProtocolVersion) {
+func warnUnknownVersion(w io.Writer, current uint64, r *ledger.Parameters) {
+	if r.Version > max(current, ledger.NewestProtocolVersion) {
 		fmt.Fprintf(w, "! this build does not support protocol version %d; install one that does\n", r.Version)
 	}
 }

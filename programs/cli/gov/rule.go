@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/replay"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/policies"
@@ -87,7 +88,7 @@ later rule has replaced it.`,
 			if now, ok := replay.Newest(history, h.Scope); !all && (!ok || now.From != h.From) {
 				continue
 			}
-			shown = append(shown, shownRule{replay.Describe(h), governance.ScopeName(h.Scope, names.name)})
+			shown = append(shown, shownRule{replay.Describe(h), describe.RuleScope(h.Scope, names.lookups())})
 		}
 		return shown, names.err
 	}, func(w io.Writer, rules []shownRule) error {

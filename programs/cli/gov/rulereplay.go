@@ -3,7 +3,6 @@ package gov
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"maps"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/replay"
 	"github.com/quorate-pki/quorate/ledger"
@@ -72,7 +72,7 @@ The exit code is 0 if nothing would change and 1 otherwise.`,
 			return nil, err
 		}
 		names := newNamer(cmd.Context(), c)
-		shown := &trial{result, cmp.Or(cli.Printable(t.Rule.Title()), "untitled") + ", for " + governance.ScopeName(t.Scope, names.name)}
+		shown := &trial{result, cmp.Or(cli.Printable(t.Rule.Title()), "untitled") + ", for " + describe.RuleScope(t.Scope, names.lookups())}
 		return shown, cmp.Or(names.err, cli.NoIf(len(result.Changes) > 0))
 	}, printTrial)
 }
@@ -178,34 +178,17 @@ func printRefusals(w io.Writer, found []replay.Refusal) error {
 	return nil
 }
 
-func ruleScope(r *wire.Rule) ledger.RuleScope {
-	org, _ := input.OrgID(r.Organisation) // The zero id stands for every organisation.
-	return ledger.RuleScope{Profile: r.Profile, Organisation: org}
-}
-
-// describeRule returns a one-line description of a change to an admission rule.
-func describeRule(r *wire.Rule, name nameFunc) string {
-	scope, digest := ruleScope(r), ledger.TextHash(r.Text)
-	switch {
-	case r.Text == "":
-		return fmt.Sprintf("admission-rule for %s: removes %s", governance.ScopeName(scope, name), r.Replaces)
-	case r.Replaces == "":
-		return fmt.Sprintf("admission-rule for %s: new, SHA-256 %x", governance.ScopeName(scope, name), digest)
-	}
-	return fmt.Sprintf("admission-rule for %s: SHA-256 %x replaces %s", governance.ScopeName(scope, name), digest, r.Replaces)
-}
-
 // ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
 // contains the whole text. Print the result with cli.PrintCode.
-func ruleChange(ctx context.Context, c *client.Client, r *wire.Rule) string {
+func ruleChange(ctx context.Context, c *client.Client, r *ledger.RuleChange) string {
 	before := ""
-	if r.Replaces != "" {
+	if r.Replaces != nil {
 		history, err := c.Rules(ctx)
 		if err != nil {
 			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
 		}
 		for _, h := range history {
-			if digest := ledger.TextHash(h.Text); hex.EncodeToString(digest[:]) == r.Replaces {
+			if ledger.TextHash(h.Text) == *r.Replaces {
 				before = h.Text
 			}
 		}
@@ -228,15 +211,16 @@ const (
 func (s *session) tryRules(w io.Writer, operations []wire.Operation) (blocked string) {
 	names := newNamer(s.cmd.Context(), s.client, operations...)
 	for _, o := range operations {
-		if o.Rule == nil || o.Rule.Text == "" {
+		rule := wire.ArgsOf[ledger.RuleChange](o)
+		if rule == nil || rule.Text == "" {
 			continue
 		}
-		t, err := s.tryRule(o.Rule)
+		t, err := s.tryRule(rule)
 		if err != nil {
 			cli.PrintLine(w, "! cannot test the rule on recent certificates: %s", err)
 			continue
 		}
-		scope := governance.ScopeName(ruleScope(o.Rule), names.name)
+		scope := describe.RuleScope(rule.Scope(), names.lookups())
 		if t.Validated == 0 {
 			fmt.Fprintf(w, "! the rule is untested: the last %d log entries contain no certificate for %s\n", t.Searched, scope)
 			continue
@@ -252,10 +236,10 @@ func (s *session) tryRules(w io.Writer, operations []wire.Operation) (blocked st
 	return blocked
 }
 
-func (s *session) tryRule(r *wire.Rule) (*replay.Result, error) {
+func (s *session) tryRule(r *ledger.RuleChange) (*replay.Result, error) {
 	program, err := policies.Compile(r.Text)
 	if err != nil {
 		return nil, err
 	}
-	return replay.Try(s.cmd.Context(), s.client, replay.Config{Rule: program, Scope: ruleScope(r), Last: lastTried, PublishedOnly: true, Reach: reachTried})
+	return replay.Try(s.cmd.Context(), s.client, replay.Config{Rule: program, Scope: r.Scope(), Last: lastTried, PublishedOnly: true, Reach: reachTried})
 }

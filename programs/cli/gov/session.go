@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -140,9 +141,6 @@ func (s *session) refused(body []byte, code reason.Code) error {
 	return cli.RefusedOperation(s.cmd, s.client, body, code)
 }
 
-// A nameFunc returns the text to show for the hex id of an organisation or a namespace.
-type nameFunc func(id string) string
-
 // A namer looks up the names of organisations and namespaces. The client verifies each name against the log entry that
 // registered it.
 type namer struct {
@@ -157,8 +155,8 @@ type namer struct {
 func newNamer(ctx context.Context, c *client.Client, operations ...wire.Operation) *namer {
 	n := &namer{ctx: ctx, client: c, known: map[string]string{}}
 	for _, o := range operations {
-		if o.Organisation != nil {
-			n.known[o.Organisation.ID] = cli.Printable(o.Organisation.Name)
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			n.known[o.ID] = cli.Printable(org.Name)
 		}
 	}
 	return n
@@ -169,8 +167,11 @@ func Names(ctx context.Context, c *client.Client) func(id string) string {
 	return newNamer(ctx, c).name
 }
 
-// name is a [nameFunc]. It returns the id itself if the node does not know it or the lookup fails. The caller must check
-// n.err afterwards.
+// lookups returns the namer in the form that package describe takes.
+func (n *namer) lookups() describe.Names { return describe.Names{Record: n.name} }
+
+// name returns the name of the organisation or namespace with a hex id. It returns the id itself if the node does not
+// know it or the lookup fails. The caller must check n.err afterwards.
 func (n *namer) name(id string) string {
 	if name, ok := n.known[id]; ok {
 		return name
@@ -200,7 +201,7 @@ func (n *namer) lookUp(id string) (string, error) {
 	}
 	all, err := n.client.Namespaces(n.ctx)
 	if i := slices.IndexFunc(all, func(x client.Namespace) bool { return x.ID == raw }); err == nil && i >= 0 {
-		return fmt.Sprintf("%s %s", ledger.NamespaceTypeName(all[i].Type), cli.Printable(all[i].Value)), nil
+		return fmt.Sprintf("%s:%s", ledger.NamespaceTypeName(all[i].Type), cli.Printable(all[i].Value)), nil
 	}
 	return id, err
 }

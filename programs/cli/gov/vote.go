@@ -53,7 +53,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 			return nil, err
 		}
 	}
-	keys, err := s.show(out, p)
+	described, err := s.show(out, p)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if p, err = s.client.Proposal(s.cmd.Context(), index); err != nil {
 		return nil, err
 	}
-	result := object{"proposal": index, "digest": proposal.Digest, "keys": keys, "choice": choice.String(), "log_index": at, "status": p.Status}
+	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(described),
+		"choice": choice.String(), "log_index": at, "status": p.Status}
 	return cli.Summarise(result, "voted     %s at log index %d", choice, at).Add("state     %s%s", stateName(p.Status), stateDetail(p)), nil
 }
 

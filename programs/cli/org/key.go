@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 )
@@ -166,7 +165,7 @@ func registerKey(s *signing.Session, kind string, l *ledger.LineKey, path string
 	if err != nil {
 		return nil, err
 	}
-	x := wire.DescribeLineKey(l)
+	x := newKeyJSON(l)
 	return cli.Summarise(map[string]any{"log_index": index, "line_key": x}, "registered  %s %s at log index %d", kind, x.ID, index), nil
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newKeyList() *cobra.Command {
@@ -34,7 +33,7 @@ the list are reported by the node and are not verified.`,
 
 // A listedKey is a line key or a service key.
 type listedKey struct {
-	*wire.LineKey
+	*keyJSON
 	OwnerName      string      `json:"owner_name"`
 	NamespaceNames []string    `json:"namespace_names,omitempty"`
 	Status         string      `json:"status"` // active, pending, expired or revoked
@@ -51,7 +50,7 @@ func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
 	if _, err := record.GetterOf(l.Ctx, l.Client).Into(record.KindUsage, k.ID[:], &used); err != nil {
 		return nil, fmt.Errorf("reading the quota of key %x: %w", k.ID, err)
 	}
-	x := &listedKey{LineKey: wire.DescribeLineKey(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
+	x := &listedKey{keyJSON: newKeyJSON(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
 		Revocation: l.keyRevocation(&k.RegisteredKey)}
 	now := ledger.MillisOf(l.now)
 	if used.Day == now.Day() {
@@ -106,9 +105,9 @@ func listKeys(l *selection) (rows []row, _ error) {
 // keyNotes describes the limits and the revocation of a key.
 func (l *selection) keyNotes(k *client.LineKey, x *listedKey) (notes []string) {
 	if k.Line.IsService() && k.Line.Rights&ledger.RightPublish == 0 {
-		return append(validity(x.LineKey), x.Revocation.notes()...)
+		return append(validity(x.keyJSON), x.Revocation.notes()...)
 	}
-	if limits := LineLimits(x.LineKey); limits != "" {
+	if limits := lineLimits(x.keyJSON); limits != "" {
 		notes = append(notes, "only "+limits)
 	}
 	if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
@@ -129,14 +128,14 @@ func (l *selection) readCalls(k *client.LineKey, x *listedKey) ([]string, error)
 	x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
 	var calls []string
 	for _, r := range rights {
-		x.Calls, calls = append(x.Calls, wire.CallRight(r)), append(calls, r.String())
+		x.Calls, calls = append(x.Calls, callRight(r)), append(calls, r.String())
 	}
 	return calls, nil
 }
 
-// LineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if
+// lineLimits describes the optional limits of a line key: ranges of serials, reduced rights and dates. It returns "" if
 // the key has none.
-func LineLimits(x *wire.LineKey) string {
+func lineLimits(x *keyJSON) string {
 	var out, serials []string
 	for _, g := range x.Ranges {
 		serials = append(serials, fmt.Sprintf("%s:%d-%d", g.Prefix, g.Low, g.High))
@@ -151,7 +150,7 @@ func LineLimits(x *wire.LineKey) string {
 }
 
 // validity describes the dates that limit a key.
-func validity(x *wire.LineKey) (out []string) {
+func validity(x *keyJSON) (out []string) {
 	if x.NotBefore != nil {
 		out = append(out, "from "+x.NotBefore.Format(time.RFC3339)+" on")
 	}

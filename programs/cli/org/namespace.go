@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 func newNamespaces() *cobra.Command {
@@ -23,7 +22,10 @@ still active, and the completeness of the list are reported by the node and are 
 
 // A listedNamespace is an active namespace.
 type listedNamespace struct {
-	wire.Namespace
+	ID        string `json:"id"`
+	Owner     string `json:"owner"` // organisation id
+	Type      string `json:"type"`
+	Value     string `json:"value"`
 	OwnerName string `json:"owner_name"`
 	Changed   bool   `json:"changed,omitempty"` // since its registration, as reported by the node
 }
@@ -40,8 +42,8 @@ func listNamespaces(l *selection) (rows []row, _ error) {
 		if n.Ended != 0 || !l.includes(n.Owner) {
 			continue
 		}
-		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, Namespace: wire.Namespace{ID: n.ID.String(),
-			Owner: n.Owner.String(), Type: ledger.NamespaceTypeName(n.Type), Value: n.Value}}
+		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, ID: n.ID.String(),
+			Owner: n.Owner.String(), Type: ledger.NamespaceTypeName(n.Type), Value: n.Value}
 		rows = append(rows, rowOf(x, namespaceName(&n.Namespace), x.OwnerName, strings.Join(changedNotes(n.Changed), "")))
 	}
 	return rows, nil

@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -49,7 +48,19 @@ completeness of the list are reported by the node and are not verified.`,
 
 // A listedOrganisation is an organisation with its current settings.
 type listedOrganisation struct {
-	wire.Organisation
+	ID           string   `json:"id"`
+	Name         string   `json:"name"`
+	LegalName    string   `json:"legal_name"`
+	Roles        []string `json:"roles"`
+	Admins       []string `json:"admins"` // key ids
+	AdminsNeeded uint64   `json:"admins_needed"`
+	Profiles     []uint64 `json:"profiles"`
+	QuotaDay     uint64   `json:"quota_day"`   // publications per UTC day
+	QuotaTotal   uint64   `json:"quota_total"` // publications in total
+	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`
+	SM2          bool     `json:"sm2,omitempty"`
+	AllowanceMiB uint64   `json:"allowance_mib,omitempty"` // granted for each key and day; absent for the default
+
 	Status     string      `json:"status"`
 	Changed    bool        `json:"changed,omitempty"` // since its registration, as reported by the node
 	Revocation *revocation `json:"bulk_revocation,omitempty"`
@@ -64,10 +75,10 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 		if !l.includes(o.ID) {
 			continue
 		}
-		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.BulkRevocations), Organisation: wire.Organisation{
+		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.BulkRevocations),
 			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
 			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal,
-			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}}
+			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}
 		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.Org, l.now)
 		if err != nil {
 			return nil, err

@@ -1,7 +1,6 @@
 package signing
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -12,12 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -72,14 +72,14 @@ func (m *MainChannel) Read() (*member.Channel, error) {
 
 // A Draft describes the draft of a consortium or a channel to the members who are asked to sign it.
 type Draft struct {
-	File        string           `json:"file,omitempty"` // the file that the command wrote
-	Name        string           `json:"name"`
-	Channel     string           `json:"channel"` // id
-	Members     []string         `json:"members"`
-	Fingerprint string           `json:"fingerprint"`
-	Quorum      uint64           `json:"quorum"`
-	Keys        []governance.Key `json:"keys"`
-	Summary     string           `json:"summary"` // the text for people
+	File        string         `json:"file,omitempty"` // the file that the command wrote
+	Name        string         `json:"name"`
+	Channel     string         `json:"channel"` // id
+	Members     []string       `json:"members"`
+	Fingerprint string         `json:"fingerprint"`
+	Quorum      uint64         `json:"quorum"`
+	Keys        []describe.Key `json:"keys"`
+	Summary     string         `json:"summary"` // the text for people
 }
 
 // ShowDraft prints the description of a draft.
@@ -101,45 +101,35 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 	cli.PrintLine(w, "fingerprint  %x", set.Fingerprint())
 	for _, m := range set.Members {
 		cli.PrintLine(w, "member       %d %s", m.Number, m.Name)
-		PrintKeys(w, width, governance.MemberKeys(m))
+		PrintKeys(w, width, describe.MemberKeys(m))
 	}
 	cli.PrintLine(w, "quorum       %d of %d", set.Quorum, len(set.Members))
-	seed, names, all := d.Seed(), map[string]string{}, governance.MemberKeys(set.Members...)
-	name := func(id string) string { return cmp.Or(names[id], id) }
+	seed, names, all := d.Seed(), map[string]string{}, describe.MemberKeys(set.Members...)
 	for i, body := range d.Bodies {
-		_, args, err := ledger.ParseBody(body)
-		if err != nil {
-			return nil, input.Usage(err)
+		o := wire.NewOperation(body, ledger.RecordID(seed, uint16(i)))
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			names[o.ID] = org.Name
 		}
-		switch a := args.(type) {
-		case *ledger.Consortium:
-			cli.PrintLine(w, "protocol     version %d", a.RuleVersion)
-		case *ledger.Organisation:
-			names[ledger.RecordID(seed, uint16(i)).String()] = a.Name
-			cli.PrintLine(w, "organisation %s (%s): %s; %d of %d admins; profiles %s; %s",
-				a.Name, a.LegalName, strings.Join(ledger.RoleNames(a.Roles), ", "), a.AdminM, len(a.AdminKeys),
-				input.ProfileNames(a.Profiles), input.DescribeQuotas(a.QuotaDay, a.QuotaTotal, a.AllowanceMiB))
-		case *ledger.Namespace:
-			cli.PrintLine(w, "namespace    %s:%s of %s", ledger.NamespaceTypeName(a.Type), a.Value, name(a.Owner.String()))
-		case *ledger.Deploy:
+		x := describe.Operation(o, describe.Names{Record: func(id string) string { return names[id] }})
+		if x.Err != nil {
+			return nil, input.Usage(x.Err)
+		}
+		cli.PrintLine(w, "operation    %s", x.Line())
+		if a := wire.ArgsOf[ledger.Deploy](o); a != nil {
 			origin := "the standard contract"
 			if !bootstrap.IsStandard(a) {
 				origin = "WARNING: this is not a standard contract of this version of Quorate"
 			}
 			cli.PrintLine(w, "contract     %s: %s", a.Name, origin)
 		}
-		keys, err := governance.OperationKeys(body, name)
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		PrintKeys(w, width, keys)
-		all = append(all, keys...)
+		PrintKeys(w, width, x.Keys)
+		all = append(all, x.Keys...)
 	}
 	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()), set.Quorum, all, w.String()}, nil
 }
 
 // PrintKeys prints one line for each key. width is the width of the column of labels.
-func PrintKeys(w io.Writer, width int, keys []governance.Key) {
+func PrintKeys(w io.Writer, width int, keys []describe.Key) {
 	for _, k := range keys {
 		cli.PrintLine(w, "%-*s %s", width, "key", k)
 	}

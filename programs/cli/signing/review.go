@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -131,7 +132,7 @@ func (r *Review) Submit() ([]ledger.Verdict, error) {
 // one. Otherwise it returns "". A thief can rekey a device while the admins are still signing.
 func (r *Review) escaped(op any, at uint64) string {
 	change, ok := op.(*ledger.StatusChange)
-	if !ok || !offer.Blocklists(change) || !r.Names.IsDevice(change.Target) {
+	if !ok || !describe.Blocklists(change) || !r.Names.IsDevice(change.Target) {
 		return ""
 	}
 	if more := cli.DescribeNewKey(r.cmd.Context(), r.client, change.Target, at); more != "" {
@@ -142,16 +143,16 @@ func (r *Review) escaped(op any, at uint64) string {
 
 // A report is the state of an offer, as it is printed.
 type report struct {
-	Offer        string              `json:"offer"`
-	Channel      string              `json:"channel"`
-	ChannelName  string              `json:"channel_name,omitempty"`
-	NotBefore    time.Time           `json:"not_before"`
-	Expires      time.Time           `json:"expires"`
-	AllOrNothing bool                `json:"all_or_nothing"`
-	Operations   []offer.Description `json:"operations,omitempty"`
-	Signers      []signer            `json:"signers"`
-	Verified     bool                `json:"signatures_verified,omitempty"`
-	Results      []result            `json:"results,omitempty"` // one for each operation, once the offer is submitted
+	Offer        string                 `json:"offer"`
+	Channel      string                 `json:"channel"`
+	ChannelName  string                 `json:"channel_name,omitempty"`
+	NotBefore    time.Time              `json:"not_before"`
+	Expires      time.Time              `json:"expires"`
+	AllOrNothing bool                   `json:"all_or_nothing"`
+	Operations   []describe.Description `json:"operations,omitempty"`
+	Signers      []signer               `json:"signers"`
+	Verified     bool                   `json:"signatures_verified,omitempty"`
+	Results      []result               `json:"results,omitempty"` // one for each operation, once the offer is submitted
 
 	plan bool // the offer is a recovery plan, which is applied and not submitted
 }
@@ -198,6 +199,7 @@ func (r *report) printReview(w io.Writer) {
 		for _, d := range op.Details {
 			cli.PrintSource(w, fmt.Sprintf("  %-14s ", d.Label), cli.Printable(d.Value))
 		}
+		cli.PrintCode(w, "  | ", op.Text)
 	}
 	fmt.Fprintln(w)
 	for _, s := range r.Signers {

@@ -21,7 +21,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
@@ -357,9 +356,7 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 // what it would revoke.
 func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (*cli.Summary, error) {
 	if !s.Offering() && cli.WillAsk(s.cmd) {
-		var op wire.Operation
-		op.BulkRevocation = &wire.BulkRevocation{Scope: c.Scope.String(), Target: hex.EncodeToString(c.Target), From: c.From}
-		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(op))
+		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(&c))
 	}
 	if err := s.Confirm("This disables the %s %s. The revocations cannot be undone.", c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target))); err != nil {
 		return nil, err

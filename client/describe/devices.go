@@ -1,0 +1,167 @@
+package describe
+
+import (
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+func publish(op *ledger.Publish) *Description {
+	x := offerable("publish a certificate").publication(op.Certificate, op.Profile, op.CA)
+	if op.Commitment != nil {
+		x.add("commitment", "%x", *op.Commitment)
+	}
+	if op.Attested {
+		x.add("attests", "that the certificate's key signed a certificate request")
+	}
+	return x
+}
+
+func (n Names) statusChange(op *ledger.StatusChange) *Description {
+	name := n.DeviceName(op.Target)
+	x := offerable("%s %s %x", op.Action, op.Scope, op.Target)
+	switch op.Scope {
+	case ledger.ScopeCertificate:
+		x = offerable("%s the certificate of %s at log index %d", op.Action, name, *op.LogIndex)
+	case ledger.ScopeKey:
+		x = offerable("%s all certificates of %s", op.Action, name)
+	case ledger.ScopeCustody:
+		x = offerable("%s the activation of %s", op.Action, name)
+	}
+	if op.Action == ledger.Revoke {
+		x.add("reason", "%s", ledger.ReasonName(op.Reason))
+	}
+	if Blocklists(op) {
+		x.add("effect", "every certificate of the key is revoked, and the key is blocklisted")
+		if device := lookUp(n.Device, op.Target); device != nil && device.Status == ledger.Revoked {
+			x.add("warning", "this key is already revoked or replaced; a newer key of the device is not affected")
+		}
+	}
+	if op.Invalidity != nil {
+		x.add("invalid since", "%s", timestamp(op.Invalidity.Time()))
+	}
+	if op.Previous != nil {
+		x.add("only after", "the status change at log index %d", *op.Previous)
+	}
+	return n.device(x, op.Target, nil)
+}
+
+// Blocklists reports whether a change blocklists the certificate's key permanently.
+func Blocklists(c *ledger.StatusChange) bool {
+	return c.Action == ledger.Revoke &&
+		(c.Scope == ledger.ScopeKey || c.Scope == ledger.ScopeCertificate && c.Reason == ledger.KeyCompromise)
+}
+
+func (n Names) rekey(op *ledger.Rekey) *Description {
+	x := n.device(offerable("replace the key of %s", n.DeviceName(op.Target)), op.Target, op.Evidence)
+	if op.Rework != nil {
+		x.add("authorised by", "the approval of a rework batch")
+	}
+	return x.publication(op.Certificate, op.Profile, op.CA)
+}
+
+func (n Names) transfer(op *ledger.Transfer) *Description {
+	return n.device(offerable("transfer %s to %s", n.DeviceName(op.Target), n.orgName(op.To)), op.Target, op.Evidence)
+}
+
+func (n Names) activate(op *ledger.Activate) *Description {
+	x := offerable("activate %s", n.DeviceName(op.Target))
+	if op.Independent {
+		x = offerable("activate %s independently of its vendor", n.DeviceName(op.Target))
+	}
+	return n.device(x, op.Target, op.Attested)
+}
+
+func (n Names) retire(op *ledger.Retire) *Description {
+	return n.device(offerable("retire %s permanently", n.DeviceName(op.Target)), op.Target, op.Evidence)
+}
+
+func (n Names) returnDevice(op *ledger.Return) *Description {
+	return n.device(offerable("return %s to its owner", n.DeviceName(op.Target)), op.Target, op.Evidence)
+}
+
+func (n Names) manifest(op *ledger.Manifest) *Description {
+	x := offerable("upload the following certificates as part of batch %s", op.Batch())
+	return x.add("signed by", "%s", n.keyName(op.LineKey))
+}
+
+func (n Names) rework(op *ledger.Rework) *Description {
+	x := offerable("let batch %s replace the keys of existing devices, which ends their activations", op.Batch())
+	x.add("signed by", "%s", n.keyName(op.LineKey))
+	x.add("contents", "%x (compare with quorate batch check)", op.Root)
+	return x.add("covers", "devices that have not changed since log index %d", op.Before)
+}
+
+func (n Names) foreign(op *ledger.Foreign) *Description {
+	x := summary("publish device %s without its vendor", op.Name())
+	x.add("operator", "%s", n.orgName(op.Operator))
+	x.add("profile", "%s", input.ProfileName(op.Profile))
+	x.add("key", "%x", ledger.Sum(op.SPKI))
+	x.add("certificate", "SHA-256 %x", op.Certificate)
+	return x.add("issued by", "the CA certificate with SHA-256 %x", op.CA)
+}
+
+func (n Names) issue(op *ledger.Issue) *Description {
+	x := summary("publish an operator certificate").publication(op.Certificate, ledger.OperatorProfile, &op.CA)
+	if op.Device != nil {
+		x.add("device", "%s", n.DeviceName(*op.Device))
+	}
+	return x.add("evidence", "SHA-256 %x", op.Evidence)
+}
+
+func (n Names) importDevice(op *ledger.Import) *Description {
+	x := summary("import a device from the main channel for %s", n.orgName(op.Organisation))
+	if len(op.Receipt) == 0 {
+		x = summary("remove a device that %s imported", n.orgName(op.Organisation))
+	}
+	return x.deviceCertificate(op.Certificate)
+}
+
+// device adds the details of the device that an operation acts on.
+func (n Names) device(x *Description, key ledger.Hash, evidence *ledger.Hash) *Description {
+	if device := lookUp(n.Device, key); device != nil {
+		x.add("key", "%x", key)
+		x.add("owner", "%s", n.orgName(device.Owner))
+		x.add("holder", "%s", n.orgName(device.Holder))
+	}
+	if evidence != nil {
+		x.add("evidence", "SHA-256 %x", *evidence)
+	}
+	return x
+}
+
+// publication adds the details of a device certificate that an operation publishes.
+func (x *Description) publication(der []byte, profileID uint64, ca *ledger.Hash) *Description {
+	x.deviceCertificate(der).add("profile", "%s", input.ProfileName(profileID))
+	if ca != nil {
+		x.add("endorsed by", "the CA certificate with SHA-256 %x", *ca)
+	}
+	return x
+}
+
+func (x *Description) deviceCertificate(der []byte) *Description {
+	if cert, err := profile.Read(der); err != nil {
+		x.fail(err)
+	} else {
+		x.certificate(cert)
+	}
+	return x.add("certificate", "SHA-256 %x", ledger.Sum(der))
+}
+
+func (x *Description) certificate(cert *profile.Certificate) {
+	var subject pkix.RDNSequence
+	if _, err := asn1.Unmarshal(cert.Subject, &subject); err != nil {
+		x.add("subject", "DER %x", cert.Subject)
+	} else {
+		x.add("subject", "%s", subject)
+	}
+	for _, name := range cert.DNSNames {
+		x.add("DNS name", "%s", name)
+	}
+	x.add("valid", "%s to %s", timestamp(time.Unix(cert.NotBefore, 0)), timestamp(time.Unix(cert.NotAfter, 0)))
+	x.add("certified key", "%x", ledger.Sum(cert.SPKI))
+}
