@@ -20,7 +20,7 @@ func (r *request) call(at uint64, c *wire.Call) {
 		s.Note = r.T("The call has no arguments.")
 	}
 	s = r.add("Summary", "narrow")
-	r.fact(s, "Contract", mono(c.Contract).to(r.contractPath(c.Contract)).noting(r.T("version %d", c.Version)))
+	r.fact(s, "Contract", mono(c.Contract).to(r.path.contract(c.Contract)).noting(r.T("version %d", c.Version)))
 	r.fact(s, "Submitted by", text(c.Submitter))
 	r.fact(s, "Further signers", mono(strings.Join(c.Signers, "\n")))
 	r.fact(s, "Business id", mono(c.Business))
@@ -34,7 +34,7 @@ func (r *request) call(at uint64, c *wire.Call) {
 		s.row(text(r.T("Event")), mono(e.Name), r.value(e.Value))
 	}
 	for i := range uint64(c.Writes) { // The writes follow their call.
-		if w := r.readEntry(at + 1 + i).Write; w != nil {
+		if w := r.read.entry(at + 1 + i).Write; w != nil {
 			s.row(text(r.T("Contract write")).to(r.entryLink(at+1+i).Link), mono(w.Key), r.value(w.Value))
 		}
 	}

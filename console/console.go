@@ -72,31 +72,31 @@ func New(cfg Config) http.Handler {
 	c := &console{Config: cfg, base: Prefix + "/" + cfg.Channel, mux: http.NewServeMux(), chinese: readCatalogue("zh.json"),
 		templates: template.Must(template.ParseFS(files, "templates/*.html"))}
 	for path, build := range map[string]func(*request) error{
-		"/{$}":                                  (*request).overview,
-		"/search":                               (*request).search,
-		"/devices":                              (*request).devices,
-		"/devices/{hash}":                       (*request).device,
-		"/entries":                              (*request).entries,
-		"/entries/{index}":                      (*request).entry,
-		"/organisations":                        (*request).organisations,
-		"/organisations/{name}":                 (*request).organisation,
-		"/namespaces":                           (*request).namespaces,
-		"/cas":                                  (*request).authorities,
-		"/batches":                              (*request).batches,
-		"/proposals":                            (*request).proposals,
-		"/proposals/{index}":                    (*request).proposal,
-		"/contracts":                            (*request).contracts,
-		"/contracts/{contract}":                 (*request).contract,
-		"/contracts/{contract}/queries/{query}": (*request).query,
+		"/{$}":                                  overviewPage,
+		"/search":                               searchPage,
+		"/devices":                              devicesPage,
+		"/devices/{hash}":                       devicePage,
+		"/entries":                              entriesPage,
+		"/entries/{index}":                      entryPage,
+		"/organisations":                        organisationsPage,
+		"/organisations/{name}":                 organisationPage,
+		"/namespaces":                           namespacesPage,
+		"/cas":                                  authoritiesPage,
+		"/batches":                              batchesPage,
+		"/proposals":                            proposalsPage,
+		"/proposals/{index}":                    proposalPage,
+		"/contracts":                            contractsPage,
+		"/contracts/{contract}":                 contractPage,
+		"/contracts/{contract}/queries/{query}": queryPage,
 		"/":                                     func(*request) error { return ledger.ErrNotFound },
 	} {
 		c.mux.Handle("GET "+c.base+path, c.page(build))
 	}
-	c.mux.Handle("GET /{$}", c.page((*request).overview))
-	c.mux.Handle("GET "+Prefix, c.page((*request).overview))
-	c.mux.Handle("POST "+c.base+"/search", c.page((*request).search))
-	c.mux.Handle("GET "+c.base+"/policy", c.data((*request).policy))
-	c.mux.Handle("GET "+c.base+inventoryPath, c.data((*request).inventoryJSON))
+	c.mux.Handle("GET /{$}", c.page(overviewPage))
+	c.mux.Handle("GET "+Prefix, c.page(overviewPage))
+	c.mux.Handle("POST "+c.base+"/search", c.page(searchPage))
+	c.mux.Handle("GET "+c.base+"/policy", c.data(policyFile))
+	c.mux.Handle("GET "+c.base+inventoryPath, c.data(inventoryJSON))
 	c.mux.HandleFunc("GET "+c.base+"/assets/{name}", serveAsset)
 	return c
 }
@@ -140,12 +140,12 @@ func (c *console) run(w http.ResponseWriter, req *http.Request, build func(*requ
 	defer leave()
 	ctx, cancel := context.WithTimeout(req.Context(), maxRequestTime)
 	defer cancel()
-	r.ctx, r.get = ctx, record.GetterOf(ctx, c.Ledger)
+	r.ctx, r.read = ctx, newReader(ctx, c.Ledger, c.Index)
 	if err = r.readChannel(); err == nil {
 		err = build(r)
 	}
-	if r.ok(err); r.err != nil {
-		return r, r.refusal(r.err)
+	if r.ok(err); r.read.err != nil {
+		return r, r.refusal(r.read.err)
 	}
 	return r, nil
 }
@@ -229,9 +229,9 @@ func (r *request) showRefusal(e *reason.Error) int {
 	return status
 }
 
-// policy serves the trust policy of the current member set, as this node reports it.
-func (r *request) policy() error {
-	p := r.members.PolicyUntil(r.channel.Log, r.now.Add(ledger.PolicyLifetime).Unix())
+// policyFile serves the trust policy of the current member set, as this node reports it.
+func policyFile(r *request) error {
+	p := r.members.PolicyUntil(r.read.channel.Log, r.now.Add(ledger.PolicyLifetime).Unix())
 	r.media, r.body = "text/plain; charset=utf-8", p.Format()
 	return nil
 }

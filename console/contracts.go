@@ -19,10 +19,6 @@ const (
 	argumentPrefix = "arg."
 )
 
-func (r *request) contractPath(name string) string {
-	return r.Base + "/contracts/" + url.PathEscape(name)
-}
-
 func (r *request) contractBadge(c *record.Contract) cell {
 	if c.Paused {
 		return r.badge("paused")
@@ -30,7 +26,7 @@ func (r *request) contractBadge(c *record.Contract) cell {
 	return r.badge("active")
 }
 
-func (r *request) contracts() error {
+func contractsPage(r *request) error {
 	r.Title, r.Lead = r.T("Contracts"), r.T("Contracts are programs that the members have approved, and that every member runs.")
 	s := r.table("", "", "Name", "Status", "Version", "Description")
 	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []cell {
@@ -38,7 +34,7 @@ func (r *request) contracts() error {
 		if d, err := r.c.Contracts.Declaration(r.ctx, c.Name); err == nil { // The contract's own page shows an error.
 			summary, _, _ = strings.Cut(d.Doc, "\n\n")
 		}
-		return []cell{mono(c.Name).to(r.contractPath(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary))}
+		return []cell{mono(c.Name).to(r.path.contract(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary))}
 	})
 	return nil
 }
@@ -48,7 +44,7 @@ func paragraph(doc string) string { return clean(strings.Join(strings.Fields(doc
 
 // readContract returns the contract in the URL's path.
 func (r *request) readContract() (*record.Contract, *contract.Declaration, error) {
-	c, err := record.ReadContract(r.get, r.http.PathValue("contract"))
+	c, err := record.ReadContract(r.read.get, r.http.PathValue("contract"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -59,7 +55,7 @@ func (r *request) readContract() (*record.Contract, *contract.Declaration, error
 	return c, d, err
 }
 
-func (r *request) contract() error {
+func contractPage(r *request) error {
 	c, d, err := r.readContract()
 	if err != nil {
 		return err
@@ -88,7 +84,7 @@ func (r *request) contract() error {
 		commands.row(mono(f.Name), mono(strings.Join(arguments, "\n")), text(paragraph(f.Doc)))
 	}
 	r.callTable(c.Name)
-	source, err := record.ReadSource(r.get, c.Parts)
+	source, err := record.ReadSource(r.read.get, c.Parts)
 	r.add("Source", "numbered").Code = lines(string(source))
 	return err
 }
@@ -102,7 +98,7 @@ func (r *request) callTable(name string) {
 		r.more(s, "before", strconv.FormatUint(entries[callRows-1], 10))
 	}
 	for _, at := range entries {
-		if call := r.readEntry(at).Call; call != nil {
+		if call := r.read.entry(at).Call; call != nil {
 			link := r.entryLink(at)
 			s.row(mono(call.Command).to(link.Link), mono(r.arguments(call)), text(call.Submitter), mono(call.Business), timestamp(call.Time), link)
 		}
@@ -113,7 +109,7 @@ func (r *request) callTable(name string) {
 func (r *request) queryForm(name string, q *contract.Function, class string) {
 	s := r.add("", class)
 	s.Title, s.Note = r.T("Query %s", q.Name), paragraph(q.Doc)
-	s.Form = &form{Action: r.contractPath(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
+	s.Form = &form{Action: r.path.contract(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
 	for _, a := range q.Arguments {
 		f := field{Name: argumentPrefix + a.Name, Label: a.Name, Type: "text", Placeholder: a.Type.String(),
 			Value: r.http.Form.Get(argumentPrefix + a.Name), Required: !a.Optional && !acceptsEmpty(a.Type)}
@@ -132,8 +128,8 @@ func acceptsEmpty(t contract.Type) bool {
 	return t.Kind == "string" || t.Kind == "bytes" || t.Kind == "list"
 }
 
-// query runs a query and shows its result, or the contract's error, below its form.
-func (r *request) query() error {
+// queryPage runs a query and shows its result, or the contract's error, below its form.
+func queryPage(r *request) error {
 	c, d, err := r.readContract()
 	if err != nil {
 		return err
@@ -144,7 +140,7 @@ func (r *request) query() error {
 	}
 	r.Kind, r.Title = r.T("Contract"), c.Name
 	r.queryForm(c.Name, q, "")
-	r.Sections[0].Links = []cell{text(r.T("Back to the contract")).to(r.contractPath(c.Name))}
+	r.Sections[0].Links = []cell{text(r.T("Back to the contract")).to(r.path.contract(c.Name))}
 	result, next, err := r.runQuery(c.Name, q)
 	if _, refused := reason.CodeOf(err); refused && r.ctx.Err() == nil {
 		r.Problem = clean(err.Error())

@@ -31,9 +31,9 @@ type certificate struct {
 	state record.EntryStatus
 }
 
-// readCertificate reads the certificate at a log index. It returns nil after an error.
-func (r *request) readCertificate(at uint64, state record.EntryStatus) *certificate {
-	c := &certificate{entry: r.readEntry(at), state: state}
+// certificate reads the certificate at a log index. It returns nil after an error.
+func (r *reader) certificate(at uint64, state record.EntryStatus) *certificate {
+	c := &certificate{entry: r.entry(at), state: state}
 	if a, ok := c.entry.args.(*ledger.Foreign); ok {
 		c.Certificate = a.Identity()
 		return c
@@ -50,8 +50,8 @@ func (r *request) readCertificate(at uint64, state record.EntryStatus) *certific
 	return c
 }
 
-// readOperatorCertificate returns nil after an error.
-func (r *request) readOperatorCertificate(at uint64) *certificate {
+// operatorCertificate returns nil after an error.
+func (r *reader) operatorCertificate(at uint64) *certificate {
 	rec, err := record.ReadOperatorCertificate(r.get, at, r.get.BulkRevocations)
 	if err == nil && rec == nil {
 		err = fmt.Errorf("entry %d has no operator certificate", at)
@@ -59,11 +59,11 @@ func (r *request) readOperatorCertificate(at uint64) *certificate {
 	if !r.ok(err) {
 		return nil
 	}
-	return r.readCertificate(at, rec.EntryStatus)
+	return r.certificate(at, rec.EntryStatus)
 }
 
-// readKey reads a key's record and its certificates, newest first, with bulk revocations applied.
-func (r *request) readKey(id ledger.Hash) (key *record.Key, certificates []*certificate) {
+// key reads a key's record and its certificates, newest first, with bulk revocations applied.
+func (r *reader) key(id ledger.Hash) (key *record.Key, certificates []*certificate) {
 	key, err := record.ReadKey(r.get, id)
 	if err == nil && key == nil {
 		err = fmt.Errorf("key %x is not published", id)
@@ -72,7 +72,7 @@ func (r *request) readKey(id ledger.Hash) (key *record.Key, certificates []*cert
 		return nil, nil
 	}
 	for _, info := range slices.Backward(key.Certificates) {
-		certificates = append(certificates, r.readCertificate(info.LogIndex, info.EntryStatus))
+		certificates = append(certificates, r.certificate(info.LogIndex, info.EntryStatus))
 	}
 	return key, certificates
 }
@@ -87,7 +87,7 @@ type device struct {
 	activations []uint64
 }
 
-func (r *request) readDevice(hash ledger.Hash) (*device, error) {
+func (r *reader) device(hash ledger.Hash) (*device, error) {
 	var rec record.Device
 	if !r.record(record.KindDevice, hash[:], &rec) {
 		return nil, ledger.ErrNotFound
@@ -97,7 +97,7 @@ func (r *request) readDevice(hash ledger.Hash) (*device, error) {
 		return nil, err
 	}
 	d, keys := &device{}, 1
-	if d.Key, d.current = r.readKey(newest.Key); r.err != nil {
+	if d.Key, d.current = r.key(newest.Key); r.err != nil {
 		return nil, r.err
 	}
 	for key, step := range records[record.Lifecycle](r, record.KindLifecycle, hash[:], nil) {
@@ -112,27 +112,23 @@ func (r *request) readDevice(hash ledger.Hash) (*device, error) {
 		if step.Op != ledger.OpRekey || keys == maxKeys {
 			continue
 		}
-		if rekey, ok := r.readEntry(at).args.(*ledger.Rekey); ok {
-			_, certificates := r.readKey(rekey.Target)
+		if rekey, ok := r.entry(at).args.(*ledger.Rekey); ok {
+			_, certificates := r.key(rekey.Target)
 			d.earlier, keys = append(d.earlier, certificates...), keys+1
 		}
 	}
 	for _, at := range slices.Backward(d.Issued) {
-		d.operator = append(d.operator, r.readOperatorCertificate(at))
+		d.operator = append(d.operator, r.operatorCertificate(at))
 	}
 	return d, r.err
 }
 
-func (r *request) certificatePath(device ledger.Hash, at uint64) string {
-	return r.devicePath(device) + "?certificate=" + strconv.FormatUint(at, 10)
-}
-
-func (r *request) device() error {
+func devicePage(r *request) error {
 	hash, err := ledger.ParseHash(r.http.PathValue("hash"))
 	if err != nil {
 		return ledger.ErrNotFound
 	}
-	d, err := r.readDevice(hash)
+	d, err := r.read.device(hash)
 	if err != nil {
 		return err
 	}
@@ -182,9 +178,9 @@ func (r *request) deviceSummary(d *device) {
 		r.fact(s, "Vendor's certificate (SHA-256)", mono(f.Certificate))
 		r.fact(s, "Vendor's CA (SHA-256)", mono(f.CA))
 	} else if d.Independent() {
-		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.T("%s, independent of the vendor", r.orgName(d.Activation.By))))
+		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.T("%s, independent of the vendor", r.read.orgName(d.Activation.By))))
 	} else if d.Activation != nil {
-		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.orgName(d.Activation.By)))
+		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.read.orgName(d.Activation.By)))
 	} else {
 		r.fact(s, "Activation", text(r.T("not activated")))
 	}
@@ -193,12 +189,12 @@ func (r *request) deviceSummary(d *device) {
 	r.fact(s, "Expires", date(time.Unix(expires, 0)))
 	r.fact(s, "Key", mono(hexOf(ledger.Sum(newest.SPKI))))
 	r.fact(s, "Algorithm", text(newest.Key.Kind.String()))
-	if r.channel.Main == nil { // Only the main channel has DIDs.
-		id := did.Device(r.channel.Consortium, r.orgName(d.Owner), serial)
+	if r.read.channel.Main == nil { // Only the main channel has DIDs.
+		id := did.Device(r.read.channel.Consortium, r.read.orgName(d.Owner), serial)
 		if instance {
 			id.Kind = "nf"
 		} else if d.Foreign != "" {
-			id = did.Foreign(r.channel.Consortium, r.orgName(d.Owner), serial)
+			id = did.Foreign(r.read.channel.Consortium, r.read.orgName(d.Owner), serial)
 		}
 		r.fact(s, "DID", mono(id.String()))
 	}
@@ -217,7 +213,7 @@ func (r *request) alert(format string, status index.Status, certificates ...*cer
 		}
 	}
 	if cause > 0 && status != index.Expired {
-		r.Alert.Cause = new(r.moment(r.readEntry(cause), false))
+		r.Alert.Cause = new(r.moment(r.read.entry(cause), false))
 	}
 }
 
@@ -261,7 +257,7 @@ func (r *request) certificateSection(title, class string, c *certificate) *secti
 	r.fact(s, "Endorsing key", shortID(p.Endorser))
 	r.fact(s, "Serial number", mono(hex.EncodeToString(c.Serial)))
 	r.fact(s, "SHA-256", mono(p.Certificate))
-	s.Links = []cell{text(r.T("Get the receipt")).to(r.receiptPath(c.entry.LogIndex))}
+	s.Links = []cell{text(r.T("Get the receipt")).to(r.path.receipt(c.entry.LogIndex))}
 	return s
 }
 
@@ -282,12 +278,8 @@ type receipt struct {
 	Certificate    string // DER in base64
 }
 
-func (r *request) receiptPath(at uint64) string {
-	return fmt.Sprintf("/v1/%s/receipts/%d", r.c.Channel, at)
-}
-
 func (r *request) receiptSection(c *certificate) {
-	r.add("Verification in this browser", "narrow").Receipt = &receipt{URL: r.receiptPath(c.entry.LogIndex), PolicyURL: r.Base + "/policy",
+	r.add("Verification in this browser", "narrow").Receipt = &receipt{URL: r.path.receipt(c.entry.LogIndex), PolicyURL: r.Base + "/policy",
 		Index: c.entry.LogIndex, Certificate: base64.StdEncoding.EncodeToString(c.Raw)}
 }
 
@@ -300,7 +292,7 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 	}
 	for _, subject := range subjects {
 		n := 0
-		for key := range records[record.Change](r, record.KindChange, uint64Key(subject), nil) {
+		for key := range records[record.Change](r.read, record.KindChange, uint64Key(subject), nil) {
 			_, at, err := record.ParseChangeKey(key)
 			if n++; !r.ok(err) || n > maxTimeline+1 {
 				break
@@ -315,6 +307,6 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 		entries, s.Note = entries[len(entries)-maxTimeline:], r.T("Only the newest %d events are shown.", maxTimeline)
 	}
 	for _, at := range slices.Backward(entries) {
-		s.Timeline = append(s.Timeline, r.moment(r.readEntry(at), false))
+		s.Timeline = append(s.Timeline, r.moment(r.read.entry(at), false))
 	}
 }

@@ -27,7 +27,7 @@ type change struct {
 
 // position returns the log index at which a proposal's operations apply. A proposal that may still take effect comes
 // after the whole log, and one that never will stays where it was proposed.
-func (r *request) position(p proposal) uint64 {
+func (r *reader) position(p proposal) uint64 {
 	var block record.Block
 	switch {
 	case p.State.Live():
@@ -40,26 +40,26 @@ func (r *request) position(p proposal) uint64 {
 
 // differences adds a section for each operation of a proposal, which compares it with the record that it changes.
 func (r *request) differences(p proposal) {
-	position := r.position(p)
+	position := r.read.position(p)
 	var enacted []change
-	for _, other := range r.allProposals() {
+	for _, other := range r.read.proposals() {
 		if other.Height == 0 || other.Code != 0 {
 			continue
 		}
-		if at := r.position(other); at < position || at == position && other.entry < p.entry {
-			enacted = append(enacted, r.changesIn(other.entry, at)...)
+		if at := r.read.position(other); at < position || at == position && other.entry < p.entry {
+			enacted = append(enacted, r.read.changesIn(other.entry, at)...)
 		}
 	}
-	entry := r.readEntry(p.entry)
+	entry := r.read.entry(p.entry)
 	for _, op := range entry.Operations() {
 		if org := wire.ArgsOf[ledger.Organisation](op); org != nil {
 			id, _ := parseID(op.ID)
-			r.names[id] = org.Name // Later operations can name it before it is registered.
+			r.read.names[id] = org.Name // Later operations can name it before it is registered.
 		}
-		c := change{position, r.describeOperation(op)}
-		before := r.baseline(c, enacted)
+		c := change{position, r.read.describeOperation(op)}
+		before := r.read.baseline(c, enacted)
 		if members := wire.ArgsOf[ledger.MemberSetChange](op); members != nil {
-			before.apply(r.previousMembers(members))
+			before.apply(r.read.previousMembers(members))
 		}
 		r.difference(c.Description, before)
 		enacted = append(enacted, c)
@@ -67,13 +67,13 @@ func (r *request) differences(p proposal) {
 }
 
 // describeOperation describes an operation with the names of its organisations and namespaces.
-func (r *request) describeOperation(op wire.Operation) *describe.Description {
+func (r *reader) describeOperation(op wire.Operation) *describe.Description {
 	return describe.Operation(op, describe.Names{Record: r.nameOf})
 }
 
 // changesIn returns the operations that the log entry at index contains or proposes, which apply at a position.
-func (r *request) changesIn(index, position uint64) (changes []change) {
-	entry := r.readEntry(index)
+func (r *reader) changesIn(index, position uint64) (changes []change) {
+	entry := r.entry(index)
 	for _, op := range entry.Operations() {
 		changes = append(changes, change{position, r.describeOperation(op)})
 	}
@@ -105,13 +105,13 @@ func (s *recordState) apply(x *describe.Description) {
 
 // baseline returns the state that a record had before a change. It replays the enacted operations of proposals, and
 // those with log entries of their own.
-func (r *request) baseline(next change, enacted []change) *recordState {
+func (r *reader) baseline(next change, enacted []change) *recordState {
 	state := &recordState{settings: map[string]string{}}
 	if next.Record == "" {
 		return state
 	}
 	changes := slices.DeleteFunc(slices.Clone(enacted), func(c change) bool { return c.Record != next.Record })
-	entries, err := r.c.Index.Entries(r.ctx, index.ChangesOf(next.Description), next.position, maxChanges)
+	entries, err := r.index.Entries(r.ctx, index.ChangesOf(next.Description), next.position, maxChanges)
 	r.ok(err)
 	for _, at := range entries {
 		changes = append(changes, r.changesIn(at, at)...)
@@ -124,7 +124,7 @@ func (r *request) baseline(next change, enacted []change) *recordState {
 }
 
 // previousMembers describes the member set that a change replaces.
-func (r *request) previousMembers(change *ledger.MemberSetChange) *describe.Description {
+func (r *reader) previousMembers(change *ledger.MemberSetChange) *describe.Description {
 	var previous record.StoredMemberSet
 	next, err := ledger.ParseMemberSet(change.Document)
 	if err != nil || !r.record(record.KindMemberSet, uint64Key(next.Number-1), &previous) {
@@ -151,7 +151,7 @@ func (r *request) difference(x *describe.Description, before *recordState) {
 	}
 	s.Code = diffLines([]byte(before.text), []byte(x.Text))
 	if len(x.Source) > 0 {
-		s.Code = diffLines(r.source(before.source), r.source(x.Source))
+		s.Code = diffLines(r.read.source(before.source), r.read.source(x.Source))
 	}
 }
 
@@ -174,7 +174,7 @@ func keyIDs(keys []describe.Key) map[string]string {
 }
 
 // source returns a contract's source from the hashes of its parts.
-func (r *request) source(parts []ledger.Hash) []byte {
+func (r *reader) source(parts []ledger.Hash) []byte {
 	source, err := record.ReadSource(r.get, parts)
 	r.ok(err)
 	return source

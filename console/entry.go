@@ -17,18 +17,18 @@ import (
 // maxScanned is the number of entries after which a page of the log ends even if it is not full.
 const maxScanned = 2000
 
-// entries lists the log from its end. It shows only operations unless the query asks for all entries, because an idle
+// entriesPage lists the log from its end. It shows only operations unless the query asks for all entries, because an idle
 // log grows by an entry for each empty block.
-func (r *request) entries() error {
+func entriesPage(r *request) error {
 	all := r.http.Form.Has("all")
 	r.Title = r.T("Log")
 	s := r.table("Recent entries", "", "Event", "Block time", "Log index")
 	s.Tabs = []cell{text(r.T("Operations")).to(r.Base + "/entries").currentIf(!all), text(r.T("All entries")).to("?all").currentIf(all)}
 	s.Empty = r.T("This part of the log has no operations.")
 	next := min(cmp.Or(r.before(), r.head.Size), r.head.Size)
-	for scanned := 0; next > 0 && scanned < maxScanned && len(s.Rows) < pageRows && r.err == nil; scanned++ {
+	for scanned := 0; next > 0 && scanned < maxScanned && len(s.Rows) < pageRows && r.read.err == nil; scanned++ {
 		next--
-		if e := r.readEntry(next); all || e.args != nil {
+		if e := r.read.entry(next); all || e.args != nil {
 			m := r.moment(e, true)
 			s.row(m.What.to(cmp.Or(m.What.Link, m.Entry.Link)), m.When, m.Entry)
 		}
@@ -39,17 +39,17 @@ func (r *request) entries() error {
 	return nil
 }
 
-// entry shows a log entry. It redirects to the page of an identity certificate's device, or of a proposal.
-func (r *request) entry() error {
+// entryPage shows a log entry. It redirects to the page of an identity certificate's device, or of a proposal.
+func entryPage(r *request) error {
 	at, err := r.pathIndex()
 	if err != nil {
 		return err
 	}
-	e := r.readEntry(at)
+	e := r.read.entry(at)
 	_, operator := e.args.(*ledger.Issue)
 	switch {
-	case r.err != nil:
-		return r.err
+	case r.read.err != nil:
+		return r.read.err
 	case operator:
 		r.operatorCertificate(at)
 		return nil
@@ -57,10 +57,10 @@ func (r *request) entry() error {
 		r.call(at, e.Call)
 		return nil
 	case e.Publication != nil && e.effects.Device != nil:
-		r.redirect = r.certificatePath(*e.effects.Device, at)
+		r.redirect = r.path.certificate(*e.effects.Device, at)
 		return nil
 	case e.Proposal != nil:
-		r.redirect = r.proposalPath(at)
+		r.redirect = r.path.proposal(at)
 		return nil
 	}
 	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
@@ -70,7 +70,7 @@ func (r *request) entry() error {
 		r.fact(s, "Block time", timestamp(e.effects.Time.Time()))
 	}
 	for _, op := range e.Operations() {
-		x := r.describeOperation(op)
+		x := r.read.describeOperation(op)
 		for _, d := range x.Details {
 			r.fact(s, d.Label, mono(d.Value))
 		}
@@ -94,7 +94,7 @@ func (r *request) entryLinks(at uint64) (links []cell) {
 	if at+1 < r.head.Size {
 		links = append(links, text(r.T("Next entry")).to(r.entryLink(at+1).Link))
 	}
-	return append(links, text(r.T("Get the receipt")).to(r.receiptPath(at)))
+	return append(links, text(r.T("Get the receipt")).to(r.path.receipt(at)))
 }
 
 // formatJSON formats a value as JSON, on one line if indent is empty.
@@ -116,7 +116,7 @@ func (r *request) decodeJSON(encoded []byte) (value any) {
 }
 
 func (r *request) operatorCertificate(at uint64) {
-	c := r.readOperatorCertificate(at)
+	c := r.read.operatorCertificate(at)
 	if c == nil {
 		return
 	}
@@ -141,15 +141,15 @@ func nameIn(c *profile.Certificate) string {
 // deviceLink links to a device by its serial.
 func (r *request) deviceLink(hash ledger.Hash) cell {
 	var rec record.Device
-	if !r.record(record.KindDevice, hash[:], &rec) {
+	if !r.read.record(record.KindDevice, hash[:], &rec) {
 		return cell{}
 	}
-	c := r.readCertificate(rec.LogIndex, record.EntryStatus{})
+	c := r.read.certificate(rec.LogIndex, record.EntryStatus{})
 	if c == nil {
 		return cell{}
 	}
 	serial, _ := index.Serial(c.Certificate, &c.entry.effects)
-	return mono(serial).to(r.devicePath(hash))
+	return mono(serial).to(r.path.device(hash))
 }
 
 // moment describes a log entry for a timeline. With nameDevice, it names and links the device that the entry concerns.
@@ -167,7 +167,7 @@ func (r *request) moment(e logEntry, nameDevice bool) moment {
 	}
 	device := e.effects.Device
 	if change, ok := e.args.(*ledger.StatusChange); ok && device == nil {
-		if key, err := record.ReadKey(r.get, change.Target); r.ok(err) && key != nil {
+		if key, err := record.ReadKey(r.read.get, change.Target); r.ok(err) && key != nil {
 			device = &key.Device
 		}
 	}
@@ -189,19 +189,19 @@ func (r *request) describe(e logEntry) (what cell, tone string) {
 	}
 	switch a := e.args.(type) {
 	case *ledger.Publish:
-		return text(r.T("Published by %s", r.nameOf(e.Publication.Owner))), "good"
+		return text(r.T("Published by %s", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Foreign:
-		return text(r.T("Published by %s without its vendor", r.nameOf(e.Publication.Owner))), "good"
+		return text(r.T("Published by %s without its vendor", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Issue:
-		return text(r.T("Operator certificate issued by %s", r.nameOf(e.Publication.Owner))), "good"
+		return text(r.T("Operator certificate issued by %s", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Rekey:
 		return text(r.T("Key replaced")), "accent"
 	case *ledger.Transfer:
-		return text(r.T("Transferred to %s", r.nameOf(e.Lifecycle.Holder))), "accent"
+		return text(r.T("Transferred to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Return:
-		return text(r.T("Returned to %s", r.nameOf(e.Lifecycle.Holder))), "accent"
+		return text(r.T("Returned to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Activate:
-		return text(r.T("Activated by %s", r.nameOf(e.Lifecycle.Holder))), "accent"
+		return text(r.T("Activated by %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Retire:
 		return text(r.T("Retired")), "bad"
 	case *ledger.StatusChange:
@@ -209,12 +209,12 @@ func (r *request) describe(e logEntry) (what cell, tone string) {
 	case *ledger.Call:
 		return text(r.T("%s called %s.%s", e.Call.Submitter, a.Contract, a.Command)).noting(r.arguments(e.Call)), "plain"
 	case *ledger.Propose:
-		return text(r.T("Proposal: %s", a.Title)).to(r.proposalPath(e.LogIndex)), "accent"
+		return text(r.T("Proposal: %s", a.Title)).to(r.path.proposal(e.LogIndex)), "accent"
 	case *ledger.Vote:
-		return text(r.T("Vote on proposal %d: %s", a.Proposal, r.T(e.Vote.Choice))).to(r.proposalPath(a.Proposal)), "accent"
+		return text(r.T("Vote on proposal %d: %s", a.Proposal, r.T(e.Vote.Choice))).to(r.path.proposal(a.Proposal)), "accent"
 	}
 	if operations := e.Operations(); len(operations) > 0 {
-		return r.summary(r.describeOperation(operations[0])), "plain"
+		return r.summary(r.read.describeOperation(operations[0])), "plain"
 	}
 	return text(r.T(map[string]string{
 		"transaction": "Transaction", "epoch": "End of a block", "write": "Contract write",

@@ -2,7 +2,6 @@ package console
 
 import (
 	"encoding/json"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,7 +52,7 @@ func (r *request) filter() (f index.Filter) {
 		if values.Get(name) == "" {
 			return ledger.OrgID{}
 		}
-		id, found := r.orgNamed(values.Get(name))
+		id, found := r.read.orgNamed(values.Get(name))
 		if found == nil {
 			r.ok(reason.New(reason.BadFilter, "%s %.40q is not a registered organisation", name, values.Get(name)))
 		}
@@ -96,13 +95,13 @@ func (r *request) filter() (f index.Filter) {
 // inventory reads the page of devices that the URL selects.
 func (r *request) inventory(limit int) (index.DevicePage, error) {
 	f, before := r.filter(), r.before()
-	if r.err != nil {
-		return index.DevicePage{}, r.err
+	if r.read.err != nil {
+		return index.DevicePage{}, r.read.err
 	}
 	return r.c.Index.Devices(r.ctx, f, r.now, before, limit)
 }
 
-func (r *request) inventoryJSON() (err error) {
+func inventoryJSON(r *request) (err error) {
 	limit := pageRows
 	if value := r.http.Form.Get("limit"); value != "" {
 		if limit, err = strconv.Atoi(value); err != nil || limit < 1 || limit > MaxInventoryPage {
@@ -119,7 +118,7 @@ func (r *request) inventoryJSON() (err error) {
 		out.Algorithms[k.Kind.String()] = k.Devices
 	}
 	for _, d := range page.Devices {
-		out.Devices = append(out.Devices, InventoryDevice{Serial: d.Serial, Vendor: r.orgName(d.Vendor), Holder: r.orgName(d.Holder),
+		out.Devices = append(out.Devices, InventoryDevice{Serial: d.Serial, Vendor: r.read.orgName(d.Vendor), Holder: r.read.orgName(d.Holder),
 			Status: d.Status, Algorithm: d.Key.String(), Batch: batchText(d.Batch), Published: d.Published, Expires: d.Expires,
 			LogIndex: d.Entry, Device: hexOf(d.Hash)})
 	}
@@ -135,20 +134,9 @@ func batchText(id ledger.BatchID) string {
 	return id.String()
 }
 
-func (r *request) batchLink(id string) cell { return shortID(id).to(r.devicesPath("batch", id)) }
+func (r *request) batchLink(id string) cell { return shortID(id).to(r.path.devices("batch", id)) }
 
-// devicesPath returns the path of the device list with filters, given as names and values.
-func (r *request) devicesPath(filters ...string) string {
-	values := url.Values{}
-	for pair := range slices.Chunk(filters, 2) {
-		values.Set(pair[0], pair[1])
-	}
-	return r.Base + "/devices?" + values.Encode()
-}
-
-func (r *request) devicePath(hash ledger.Hash) string { return r.Base + "/devices/" + hexOf(hash) }
-
-func (r *request) devices() error {
+func devicesPage(r *request) error {
 	page, err := r.inventory(pageRows)
 	if err != nil {
 		return err
@@ -169,7 +157,7 @@ func (r *request) devices() error {
 func (r *request) deviceTable(title string, devices []index.Device) *section {
 	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Algorithm", "Batch", "Published", "Expires")
 	for _, d := range devices {
-		s.row(mono(d.Serial).to(r.devicePath(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor), r.orgLink(d.Holder),
+		s.row(mono(d.Serial).to(r.path.device(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor), r.orgLink(d.Holder),
 			text(d.Key.String()), r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
 	}
 	return s
@@ -181,7 +169,7 @@ func (r *request) filterForm() *form {
 	for _, a := range profile.Algorithms() {
 		algorithms = append(algorithms, option{a.Name, a.Name})
 	}
-	for _, org := range r.allOrganisations() {
+	for _, org := range r.read.organisations() {
 		orgs = append(orgs, option{org.Name, org.Name})
 	}
 	for _, s := range index.Statuses() {
@@ -202,7 +190,7 @@ func (r *request) filterForm() *form {
 	return f
 }
 
-func (r *request) batches() error {
+func batchesPage(r *request) error {
 	batches, err := r.c.Index.Batches(r.ctx, r.before(), pageRows+1)
 	r.Title, r.Lead = r.T("Batches"), r.T("A batch is a set of certificates that a factory signed together.")
 	s := r.table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")

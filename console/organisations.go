@@ -18,8 +18,8 @@ type organisation struct {
 	id ledger.OrgID
 }
 
-// allOrganisations returns the organisations by name. There are few, because the members vote on each.
-func (r *request) allOrganisations() (all []organisation) {
+// organisations returns the organisations by name. There are few, because the members vote on each.
+func (r *reader) organisations() (all []organisation) {
 	for id, org := range records[record.Org](r, record.KindOrg, nil, nil) {
 		all, r.names[ledger.OrgID(id)] = append(all, organisation{org, ledger.OrgID(id)}), org.Name
 	}
@@ -27,10 +27,10 @@ func (r *request) allOrganisations() (all []organisation) {
 	return all
 }
 
-func (r *request) organisations() error {
+func organisationsPage(r *request) error {
 	r.Title, r.Lead = r.T("Organisations"), r.T("The members, vendors, operators and others that the consortium has registered.")
 	s := r.table("", "", "Name", "Legal name", "Roles", "Status", "Admin signatures")
-	for _, org := range r.allOrganisations() {
+	for _, org := range r.read.organisations() {
 		if org.Name <= r.http.Form.Get("after") {
 			continue
 		}
@@ -44,16 +44,16 @@ func (r *request) organisations() error {
 	return nil
 }
 
-func (r *request) organisation() error {
-	id, org := r.orgNamed(r.http.PathValue("name"))
+func organisationPage(r *request) error {
+	id, org := r.read.orgNamed(r.http.PathValue("name"))
 	if org == nil {
 		return ledger.ErrNotFound
 	}
 	r.Kind, r.Title, r.Badge, r.Lead = r.T("Organisation"), org.Name, r.badge(org.State.String()), clean(org.LegalName)
-	r.figure("Devices made", r.count(index.Filter{Vendor: id}).to(r.devicesPath("vendor", org.Name)))
-	r.figure("Devices held", r.count(index.Filter{Holder: id}).to(r.devicesPath("holder", org.Name)))
-	r.figure("Held and suspended", r.count(index.Filter{Holder: id, Status: index.Suspended}).to(r.devicesPath("holder", org.Name, "status", "suspended")))
-	r.figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).to(r.devicesPath("holder", org.Name, "status", "revoked")))
+	r.figure("Devices made", r.count(index.Filter{Vendor: id}).to(r.path.devices("vendor", org.Name)))
+	r.figure("Devices held", r.count(index.Filter{Holder: id}).to(r.path.devices("holder", org.Name)))
+	r.figure("Held and suspended", r.count(index.Filter{Holder: id, Status: index.Suspended}).to(r.path.devices("holder", org.Name, "status", "suspended")))
+	r.figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).to(r.path.devices("holder", org.Name, "status", "revoked")))
 
 	var profiles, admins []string
 	for _, p := range org.Profiles {
@@ -68,8 +68,8 @@ func (r *request) organisation() error {
 	r.fact(s, "Quota", text(r.T("%s a day, %s in total", number(org.QuotaDay).Text, number(org.QuotaTotal).Text)))
 	r.fact(s, "Admin signatures", text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
 	r.fact(s, "Admin keys", mono(strings.Join(admins, "\n")))
-	if r.channel.Main == nil {
-		r.fact(s, "DID", mono(did.Organisation(r.channel.Consortium, org.Name).String()))
+	if r.read.channel.Main == nil {
+		r.fact(s, "DID", mono(did.Organisation(r.read.channel.Consortium, org.Name).String()))
 	}
 	r.fact(s, "Log index", r.entryLink(org.LogIndex))
 	r.namespaceTable("Namespaces", id)
@@ -86,7 +86,7 @@ func listRecords[T any](r *request, s *section, kind record.Kind, cursor string,
 		after = nil
 	}
 	var last string
-	for key, rec := range records[T](r, kind, nil, after) {
+	for key, rec := range records[T](r.read, kind, nil, after) {
 		cells := row(key, rec)
 		if cells == nil {
 			continue
@@ -100,7 +100,7 @@ func listRecords[T any](r *request, s *section, kind record.Kind, cursor string,
 	}
 }
 
-func (r *request) namespaces() error {
+func namespacesPage(r *request) error {
 	r.Title, r.Lead = r.T("Namespaces"), r.T("An organisation can publish only the names in its namespaces.")
 	r.namespaceTable("", ledger.OrgID{})
 	return nil
@@ -140,13 +140,13 @@ func (r *request) keyTable(owner ledger.OrgID) {
 			status = "waiting"
 		}
 		var usage record.Usage
-		r.record(record.KindUsage, id, &usage)
+		r.read.record(record.KindUsage, id, &usage)
 		return []cell{shortID(hex.EncodeToString(id)), r.badge(status), text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")),
 			number(usage.Total), r.entryLink(k.LogIndex)}
 	})
 }
 
-func (r *request) authorities() error {
+func authoritiesPage(r *request) error {
 	r.Title, r.Lead = r.T("Certificate authorities"), r.T("Organisations register their own CAs to publish the certificates that these issue.")
 	r.authorityTable("", ledger.OrgID{})
 	return nil
@@ -161,9 +161,9 @@ func (r *request) authorityTable(title string, owner ledger.OrgID) {
 		}
 		var namespaces []string
 		for _, id := range ca.Namespaces {
-			namespaces = append(namespaces, r.nameOf(id.String()))
+			namespaces = append(namespaces, r.read.nameOf(id.String()))
 		}
-		revocations, err := r.get.BulkRevocations(ca.Key[:])
+		revocations, err := r.read.get.BulkRevocations(ca.Key[:])
 		r.ok(err)
 		status := "active"
 		if len(revocations) > 0 {

@@ -11,7 +11,7 @@ import (
 // lateCosignature is how far a member's last cosignature may be behind the newest before the member is shown as late.
 const lateCosignature = 2 * time.Minute
 
-func (r *request) overview() error {
+func overviewPage(r *request) error {
 	health, err := r.c.Health(r.ctx)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (r *request) overview() error {
 		s := r.add("Latest operations", "half")
 		s.Links = []cell{text(r.T("Show the log")).to(r.Base + "/entries")}
 		for _, entry := range entries {
-			s.Timeline = append(s.Timeline, r.moment(r.readEntry(entry), true))
+			s.Timeline = append(s.Timeline, r.moment(r.read.entry(entry), true))
 		}
 	}
 	return nil

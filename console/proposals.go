@@ -14,16 +14,12 @@ type proposal struct {
 	entry uint64
 }
 
-// allProposals returns the proposals, oldest first. There are few, because only members can propose.
-func (r *request) allProposals() (all []proposal) {
+// proposals returns the proposals, oldest first. There are few, because only members can propose.
+func (r *reader) proposals() (all []proposal) {
 	for key, p := range records[record.Proposal](r, record.KindProposal, nil, nil) {
 		all = append(all, proposal{p, binary.BigEndian.Uint64(key)})
 	}
 	return all
-}
-
-func (r *request) proposalPath(entry uint64) string {
-	return r.Base + "/proposals/" + strconv.FormatUint(entry, 10)
 }
 
 func (r *request) proposalBadge(p proposal) cell {
@@ -48,7 +44,7 @@ func (r *request) memberName(number uint64) cell {
 	if m := r.members.ByNumber(number); m != nil {
 		return text(m.Name)
 	}
-	for _, rec := range records[record.StoredMemberSet](r, record.KindMemberSet, nil, nil) {
+	for _, rec := range records[record.StoredMemberSet](r.read, record.KindMemberSet, nil, nil) {
 		if set, err := ledger.ParseMemberSet(rec.Document); r.ok(err) && set.ByNumber(number) != nil {
 			return text(set.ByNumber(number).Name)
 		}
@@ -56,11 +52,11 @@ func (r *request) memberName(number uint64) cell {
 	return text(strconv.FormatUint(number, 10))
 }
 
-func (r *request) proposals() error {
+func proposalsPage(r *request) error {
 	r.Title, r.Lead = r.T("Proposals"), r.T("The members vote on every change to the consortium.")
 	s := r.table("", "", "Title", "Status", "Approvals", "Proposed by", "Proposed", "Log index")
 	before := r.before()
-	for _, p := range slices.Backward(r.allProposals()) {
+	for _, p := range slices.Backward(r.read.proposals()) {
 		if before != 0 && p.entry >= before {
 			continue
 		}
@@ -68,7 +64,7 @@ func (r *request) proposals() error {
 			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
 			break
 		}
-		s.row(text(p.Title).to(r.proposalPath(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
+		s.row(text(p.Title).to(r.path.proposal(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
 			timestamp(p.Proposed.Time()), r.entryLink(p.entry))
 	}
 	return nil
@@ -81,10 +77,10 @@ func (r *request) proposer(p proposal) cell {
 	return r.memberName(p.Member)
 }
 
-func (r *request) proposal() error {
+func proposalPage(r *request) error {
 	at, err := r.pathIndex()
 	p := proposal{new(record.Proposal), at}
-	if err != nil || !r.record(record.KindProposal, uint64Key(at), p.Proposal) {
+	if err != nil || !r.read.record(record.KindProposal, uint64Key(at), p.Proposal) {
 		return ledger.ErrNotFound
 	}
 	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), clean(p.Title), r.proposalBadge(p)

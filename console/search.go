@@ -91,8 +91,8 @@ func pastedCertificate(input string) ([]byte, error) {
 	return der, nil
 }
 
-// search redirects to the only match, or lists the matches. The box uses POST to keep a pasted key out of URLs and logs.
-func (r *request) search() error {
+// searchPage redirects to the only match, or lists the matches. The box uses POST to keep a pasted key out of URLs and logs.
+func searchPage(r *request) error {
 	s, err := parseSearch(r.http.Form.Get("q"))
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (r *request) search() error {
 // findCertificate returns the path of a published certificate's entry, or "".
 func (r *request) findCertificate(der []byte) string {
 	hash := ledger.Sum(der)
-	if index, found, err := record.FindOperatorCertificate(r.get, hash); r.ok(err) && found {
+	if index, found, err := record.FindOperatorCertificate(r.read.get, hash); r.ok(err) && found {
 		return r.entryLink(index).Link
 	}
 	cert, err := profile.Read(der)
@@ -125,9 +125,9 @@ func (r *request) findCertificate(der []byte) string {
 		r.ok(reason.New(reason.BadSearch, "it is not a certificate that the ledger can read"))
 		return ""
 	}
-	if key, err := record.ReadKeyOf(r.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
+	if key, err := record.ReadKeyOf(r.read.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
 		if c := key.Certificate(hash); c != nil {
-			return r.certificatePath(key.Device, c.LogIndex)
+			return r.path.certificate(key.Device, c.LogIndex)
 		}
 	}
 	return ""
@@ -135,13 +135,13 @@ func (r *request) findCertificate(der []byte) string {
 
 // findDID returns the path of a DID's subject, or "". Persons have no page.
 func (r *request) findDID(d did.DID) string {
-	if d.Consortium != r.channel.Consortium || d.Kind == "person" {
+	if d.Consortium != r.read.channel.Consortium || d.Kind == "person" {
 		return ""
 	}
 	if d.Kind != "org" {
 		return r.findDevice(d.Parts[0], strings.Join(d.Parts[1:], "/"))
 	}
-	if id, org := r.orgNamed(d.Parts[0]); org != nil {
+	if id, org := r.read.orgNamed(d.Parts[0]); org != nil {
 		return r.orgLink(id).Link
 	}
 	return ""
@@ -149,10 +149,10 @@ func (r *request) findDID(d did.DID) string {
 
 // findDevice returns the path of a vendor's device, or "". It does not need the index.
 func (r *request) findDevice(vendor, serial string) string {
-	if id, org := r.orgNamed(vendor); org != nil {
+	if id, org := r.read.orgNamed(vendor); org != nil {
 		for _, kind := range []uint8{ledger.DeviceSerial, ledger.DeviceInstance, ledger.DeviceForeign} {
-			if hash := ledger.Device(id, kind, serial); r.record(record.KindDevice, hash[:], new(record.Device)) {
-				return r.devicePath(hash)
+			if hash := ledger.Device(id, kind, serial); r.read.record(record.KindDevice, hash[:], new(record.Device)) {
+				return r.path.device(hash)
 			}
 		}
 	}
@@ -171,21 +171,21 @@ func (r *request) findExact(s search) (matches []fact) {
 	}
 	if vendor, serial, ok := strings.Cut(s.text, "/"); ok {
 		match("Device", r.findDevice(vendor, serial))
-	} else if id, org := r.orgNamed(s.text); org != nil {
+	} else if id, org := r.read.orgNamed(s.text); org != nil {
 		match("Organisation", r.orgLink(id).Link)
 	}
-	if len(s.id) == len(ledger.BatchID{}) && r.record(record.KindBatch, s.id, new(record.Batch)) {
-		match("Batch", r.devicesPath("batch", hex.EncodeToString(s.id)))
+	if len(s.id) == len(ledger.BatchID{}) && r.read.record(record.KindBatch, s.id, new(record.Batch)) {
+		match("Batch", r.path.devices("batch", hex.EncodeToString(s.id)))
 	}
 	if len(s.id) == len(ledger.Hash{}) {
-		if r.record(record.KindDevice, s.id, new(record.Device)) {
-			match("Device", r.devicePath(ledger.Hash(s.id)))
+		if r.read.record(record.KindDevice, s.id, new(record.Device)) {
+			match("Device", r.path.device(ledger.Hash(s.id)))
 		}
-		unproven, err := record.UnprovenIDs(r.get, ledger.Hash(s.id))
+		unproven, err := record.UnprovenIDs(r.read.get, ledger.Hash(s.id))
 		r.ok(err)
 		for _, id := range append([]ledger.Hash{ledger.Hash(s.id)}, unproven...) {
-			if key, err := record.ReadKey(r.get, id); r.ok(err) && key != nil {
-				match("Device", r.devicePath(key.Device))
+			if key, err := record.ReadKey(r.read.get, id); r.ok(err) && key != nil {
+				match("Device", r.path.device(key.Device))
 			}
 		}
 	}
@@ -208,7 +208,7 @@ func (r *request) findText(s search) {
 	case len(exact) == 1 && len(devices)+len(names) == 0:
 		r.redirect = exact[0].Value.Link
 	case len(exact) == 0 && len(devices) == 1 && strings.EqualFold(devices[0].Serial, s.text):
-		r.redirect = r.devicePath(devices[0].Hash)
+		r.redirect = r.path.device(devices[0].Hash)
 	case len(exact)+len(devices) == 0 && len(names) == 1 && strings.EqualFold(names[0].Name, s.text):
 		r.redirect = r.entryLink(names[0].Entry).Link
 	case len(devices) == searchRows || len(names) == searchRows:
