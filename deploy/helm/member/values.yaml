@@ -4,7 +4,7 @@ secret: ""
 # "init" or "recover" runs that command once in a Job, in place of the node.
 task: ""
 
-# The fields of node.json. The chart sets genesis, keys, data, channels and responder.
+# The fields of node.json. The chart sets genesis, keys, data and responder.
 config:
   member: ""
   listen: ":8440"

@@ -1,6 +1,6 @@
 {{- /* The objects are named after the member, so Helm refuses a second release for it in the same namespace. */}}
 {{- $name := printf "quorate-%s" (required "set config.member to the member's name" .Values.config.member) | trimSuffix "-" }}
-{{- $paths := dict "genesis" "genesis.block" "keys" "/run/quorate" "data" "data" "channels" "channels" "responder" "responder.pem" }}
+{{- $paths := dict "genesis" "genesis.block" "keys" "/run/quorate" "data" "data" "responder" "responder.pem" }}
 {{- $config := merge $paths .Values.config }}
 {{- $node := dict "root" . "name" $name "claim" $name "config" $config }}
 {{- include "quorate.configMap" $node }}
