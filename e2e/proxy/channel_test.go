@@ -6,20 +6,24 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/channel"
-	"github.com/quorate-pki/quorate/programs/cli/gov"
+	"github.com/quorate-pki/quorate/programs/cli/govern"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // channelCases returns the cases for the commands that manage further channels.
@@ -33,13 +37,13 @@ func channelCases() []commandCase {
 	}
 	return []commandCase{
 		{"channel draft", "channel draft", (*world).newSpec, func(w *world, spec string) []string {
-			return main(w, "--genesis", spec, "--keys", filepath.Join(w.dir, "orgs"), "--out", spec+".new")
+			return main(w, "--genesis", spec, "--keys", spec+".node/public", "--out", spec+".new")
 		}, known, true, (*world).sameDraft},
 		{"sign a channel's draft", "sign", (*world).newSpec, func(w *world, spec string) []string {
-			return main(w, "--yes", "--signer", w.governance("ca-a"), "--out", spec+".sig", spec+".draft")
+			return main(w, append(signDraftArgs(w.dir, spec), "--out", spec+".sig")...)
 		}, known, true, nil},
 		{"channel create", "channel create", (*world).newSpec, func(w *world, spec string) []string {
-			return main(w, append([]string{"--draft", spec + ".draft", "--block-key", filepath.Join(w.dir, "orgs/ca-a/block.key"), "--out", spec + ".made"}, w.signatureFiles(spec)...)...)
+			return main(w, createArgs(spec, spec+".made")...)
 		}, known, true, nil},
 		{"channel propose", "channel propose", (*world).unproposedChannel, sign, []string{"channel", "records", "entries", "receipts", "transactions"}, true, entryContains((*world).channelFields)},
 		{"channel announce", "channel announce", (*world).runningChannel, sign, []string{"channel", "receipts", "transactions"}, true, entryContains((*world).channelFields)},
@@ -50,50 +54,52 @@ func channelCases() []commandCase {
 	}
 }
 
-// newSpec writes the genesis file of a new channel and returns its path. The draft and the members' signatures are next
-// to it.
+// newSpec writes the genesis file of a new channel, whose only member is ca-a, and returns its path. The draft, the
+// member's signature and the directory of its node are next to it.
 func (w *world) newSpec() string {
 	w.t.Helper()
 	w.serial++
-	name := fmt.Sprintf("b2b-%d", w.serial)
-	orgs := ""
-	for _, m := range w.quorum() {
-		orgs += fmt.Sprintf(`{"name": %q, "legal_name": "A member", "roles": ["member"], "admins": 1, "admins_needed": 1},`, m)
-	}
-	file := w.write(name, `{"consortium": "quorate.example", "channel": "`+name+`", "organisations": [`+orgs+`
-		{"name": "acme-cells", "legal_name": "ACME", "roles": ["vendor"], "admins": 2, "admins_needed": 2, "profiles": ["small-cell"],
-		 "quota_day": 1000, "quota_total": 100000, "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme-cells.example"]}]}`)
-	main := filepath.Join(w.dir, bootstrap.GenesisName)
-	w.local("channel", "draft", "--main", main, "--genesis", file, "--keys", filepath.Join(w.dir, "orgs"), "--out", file+".draft")
-	for i, m := range w.quorum() {
-		w.local("sign", "--yes", "--main", main, file+".draft", "--signer", w.governance(m), "--out", w.signatureFiles(file)[i])
-	}
+	name, addresses := fmt.Sprintf("b2b-%d", w.serial), testkit.Must(freeport.Find(2))
+	file := w.write(name, `{"consortium": "quorate.example", "channel": "`+name+`", "organisations": [
+		{"name": "ca-a", "legal_name": "A member", "roles": ["member"], "admins": 1, "admins_needed": 1,
+		 "client_address": "`+addresses[0]+`", "peer_address": "`+addresses[1]+`"},
+		{"name": "acme-cells", "legal_name": "ACME", "roles": ["vendor"], "admins": 2, "admins_needed": 2,
+		 "profiles": ["small-cell"], "quota_day": 1000, "quota_total": 100000,
+		 "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme-cells.example"]}]}`)
+	main, public := filepath.Join(w.dir, bootstrap.GenesisName), file+".node/public"
+	w.local("bootstrap", "keys", "--member", "ca-a", "--dir", file+".node")
+	testkit.Check(w.t, os.Symlink(filepath.Join(w.dir, "orgs/acme-cells"), public+"/acme-cells"))
+	w.local("channel", "draft", "--main", main, "--genesis", file, "--keys", public, "--out", file+".draft")
+	w.local(append([]string{"sign", "--main", main, "--out", file + ".ca-a"}, signDraftArgs(w.dir, file)...)...)
 	return file
 }
 
-// signatureFiles returns the files of the members' signatures for a channel.
-func (w *world) signatureFiles(spec string) (out []string) {
-	for _, m := range w.quorum() {
-		out = append(out, spec+"."+m)
-	}
-	return out
+// signDraftArgs returns the arguments with which ca-a of the consortium in dir signs a channel's draft.
+func signDraftArgs(dir, spec string) []string {
+	return []string{"--yes", "--signer", spec + ".node/keys/governance.key",
+		"--admin", filepath.Join(dir, "orgs/ca-a/admin-1.key"), spec + ".draft"}
+}
+
+// createArgs returns the arguments that build a channel's genesis block in the directory out.
+func createArgs(spec, out string) []string {
+	return []string{"--draft", spec + ".draft", "--block-key", spec + ".node/keys/block.key", "--out", out,
+		spec + ".ca-a"}
 }
 
 // sameDraft reports whether the output matches a draft made with the honest node, apart from its unique id.
 func (w *world) sameDraft(spec, out string) bool {
-	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--genesis", spec, "--keys", filepath.Join(w.dir, "orgs"), "--out", spec+".new")
+	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--genesis", spec, "--keys", spec+".node/public", "--out", spec+".new")
 	id := regexp.MustCompile(`(?m)^(id|fingerprint) .*$`)
 	return code == cli.ExitYes && id.ReplaceAllString(out, "") == id.ReplaceAllString(honest, "")
 }
 
 // createChannel creates a channel that its members have signed. It returns the directory with the genesis block and the
 // proposal.
-func (w *world) createChannel() string {
+func (w *world) createChannel(spec string) string {
 	w.t.Helper()
-	spec := w.newSpec()
 	dir := filepath.Join(w.dir, "made", filepath.Base(spec))
-	w.local(append([]string{"channel", "create", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--draft", spec + ".draft", "--block-key", filepath.Join(w.dir, "orgs/ca-a/block.key"),
-		"--out", dir}, w.signatureFiles(spec)...)...)
+	main := filepath.Join(w.dir, bootstrap.GenesisName)
+	w.local(append([]string{"channel", "create", "--main", main}, createArgs(spec, dir)...)...)
 	return dir
 }
 
@@ -101,32 +107,49 @@ func (w *world) createChannel() string {
 func (w *world) unproposedChannel() string {
 	w.t.Helper()
 	w.withdrawAll()
-	return w.createChannel()
+	return w.createChannel(w.newSpec())
 }
 
-// runningChannel returns the directory of a further channel that the members run. The first call sets it up.
+// runningChannel returns the directory of a further channel that runs. The first call sets it up. The honest
+// node's URL then serves both channels, so that the proxy can alter the answers of both.
 func (w *world) runningChannel() string {
 	w.t.Helper()
 	if w.further != "" {
 		return w.further
 	}
-	w.further = w.createChannel()
-	for _, m := range w.quorum() {
-		w.local("channel", "join", "--dir", w.dir, "--member", m, filepath.Join(w.further, bootstrap.GenesisName))
-	}
-	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, channel.ProposalName)}
+	spec := w.newSpec()
+	w.further = w.createChannel(spec)
+	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, govern.ProposalName)}
 	logIndex := strings.Fields(w.must("channel propose", signed...))[3]
 	for _, m := range w.quorum() {
 		w.must("gov approve", "--signer", w.governance(m), logIndex)
 	}
 	w.must("channel announce", signed...)
-	for begin := time.Now(); ; { // Wait until the members run the channel.
-		if code, printed := w.run(w.node, "channel proof", "--out", w.further+".channel", filepath.Base(w.further)); code == cli.ExitYes {
-			return w.further
-		} else if time.Since(begin) > harness.Patience {
-			w.t.Fatalf("channel proof: exit %d\n%s", code, printed)
+	block, config := filepath.Join(w.further, bootstrap.GenesisName), spec+".node/node.json"
+	w.must("channel configure", "--genesis", spec, "--member", "ca-a", "--dir", spec+".node", block)
+	w.local("init", "--config", config)
+	both := startFurtherNode(w.t, config, w.node)
+	w.traffic.mu.Lock()
+	defer w.traffic.mu.Unlock()
+	w.node, w.traffic.node = both, both
+	return w.further
+}
+
+// startFurtherNode starts the node of a further channel. It returns a URL that sends that channel's requests to the new
+// node, and all others to the URL main.
+func startFurtherNode(t *testing.T, config, main string) string {
+	c := testkit.Must(member.ReadConfig(config))
+	m := testkit.Must(member.Start(t.Context(), testkit.Must(c.MemberConfig())))
+	t.Cleanup(func() { testkit.Check(t, m.Stop()) })
+	router := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		to := main
+		if strings.Contains(r.In.URL.Path+"/", "/"+c.Set.Channel+"/") {
+			to = m.URL
 		}
-	}
+		r.SetURL(testkit.Must(url.Parse(to)))
+	}})
+	t.Cleanup(router.Close)
+	return router.URL
 }
 
 // channelFields returns the JSON fields that a log entry must have for the channel in dir.
@@ -164,7 +187,7 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 			a.body, _ = json.Marshal(result)
 			a.status = 200
 		}
-	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(), channel.ProposalName))
+	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(w.newSpec()), govern.ProposalName))
 
 	dir := w.runningChannel()
 	for name, lie := range map[string]func(c *ledger.FurtherChannel){

@@ -148,13 +148,13 @@ func (i *interceptor) forward(rw http.ResponseWriter, r *http.Request) {
 	kind := class(r)
 	body, _ := io.ReadAll(r.Body)
 	i.mu.Lock()
-	h := i.hook
+	h, node := i.hook, i.node
 	i.seen[kind]++
 	i.mu.Unlock()
 	if h != nil {
 		body = h(kind, body, nil)
 	}
-	req, err := http.NewRequestWithContext(r.Context(), r.Method, i.node+r.URL.RequestURI(), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, node+r.URL.RequestURI(), bytes.NewReader(body))
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}

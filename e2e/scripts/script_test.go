@@ -76,6 +76,7 @@ func scriptParams(t *testing.T) testscript.Params {
 
 			"hides":   scriptHides,
 			"asks":    scriptAsks,
+			"expand":  scriptExpand,
 			"replays": scriptReplays,
 
 			"leads": scriptLeads,
@@ -344,14 +345,16 @@ func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// ready NAME... waits until each member has printed its ready line.
+// ready NAME... waits until each member has printed its ready line. The node of a further channel has the name
+// CHANNEL.MEMBER.
 func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: ready NAME...")
 	}
 	end := time.Now().Add(harness.Patience)
 	for _, name := range args {
-		for !strings.Contains(ts.ReadFile(name+".out"), " member "+name+"\n") {
+		member := name[strings.Index(name, ".")+1:]
+		for !strings.Contains(ts.ReadFile(name+".out"), " member "+member+"\n") {
 			if time.Now().After(end) {
 				ts.Fatalf("%s is not ready; its standard error is:\n%s", name, ts.ReadFile(name+".err"))
 			}

@@ -21,7 +21,7 @@ quorate channel new --dir q --members 1
 export QUORATE_NODE=http://127.0.0.1:8440 QUORATE_POLICY=/etc/quorate/policy
 cp q/members/ca-a/{node.json,genesis.block,policy} /etc/quorate
 cp q/orgs/ca-a/{log,cosigning,block,tls,responder,mldsa}.key /etc/quorate/keys
-edit /etc/quorate/node.json '. + {keys: "keys", data: "/var/lib/quorate/data", channels: "/var/lib/quorate/channels",
+edit /etc/quorate/node.json '. + {keys: "keys", data: "/var/lib/quorate/data",
 	responder: "/var/lib/quorate/responder.pem", monitor: "127.0.0.1:9001"}'
 chown -R quorate: /etc/quorate/keys /etc/quorate/node.json /etc/quorate/genesis.block
 runuser -u quorate -- quorate node init --config /etc/quorate/node.json
