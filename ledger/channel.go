@@ -21,7 +21,7 @@ type Channel struct {
 	Genesis Hash     `cbor:"3,keyasint"` // SHA-256 of the encoded genesis block
 	Members []string `cbor:"4,keyasint"` // names of organisations of the main channel, in the order of the member set
 	// Consents are signatures over [Channel.ConsentMessage] with keys of the main channel, sorted by key id. A member
-	// consents with enough admin keys, or with its governance key if it is also a member of the main channel.
+	// consents with enough admin keys.
 	Consents []MemberSignature `cbor:"5,keyasint"`
 }
 
@@ -207,7 +207,7 @@ func ParseDraftSignature(raw []byte) (*DraftSignature, error) {
 }
 
 // Sign signs the draft with a member's governance key. admins are the member's admin keys on the main channel, which
-// sign its consent. Without them, the governance key consents.
+// sign its consent.
 func (d *ChannelDraft) Sign(key Signer, admins ...Signer) (*DraftSignature, error) {
 	if !slices.Contains(d.tx.Signers, key.KeyID()) {
 		return nil, errors.New("the key is not the governance key of a member of the channel")
@@ -219,9 +219,6 @@ func (d *ChannelDraft) Sign(key Signer, admins ...Signer) (*DraftSignature, erro
 	}
 	if d.Main == (Hash{}) {
 		return s, nil
-	}
-	if len(admins) == 0 {
-		admins = []Signer{key}
 	}
 	c := d.Channel()
 	err = c.Consent(d.Main, admins...)

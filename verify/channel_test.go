@@ -1,6 +1,7 @@
 package verify_test
 
 import (
+	"path"
 	"testing"
 	"time"
 
@@ -38,7 +39,7 @@ func furtherChannel(t testing.TB, name string, nonce byte, mutate ...func(*ledge
 	var sigs []*ledger.DraftSignature
 	members := []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
 	for _, who := range members {
-		s, err := x.draft.Sign(c.Signer(who))
+		s, err := x.draft.Sign(c.Signer(who), c.Signer(path.Dir(who)+"/admin-1"))
 		testkit.Check(t, err)
 		sigs = append(sigs, s)
 	}

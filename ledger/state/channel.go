@@ -3,7 +3,6 @@ package state
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -52,8 +51,7 @@ func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
 	}
 	for _, name := range c.Members {
 		id, _ := s.organisationNamed(name)
-		m := s.registry.newestSet().ByName(name)
-		if !s.enoughAdmins(id, signers) && (m == nil || !slices.Contains(signers, ledger.Sum(m.Keys[ledger.KeyGovernance]))) {
+		if !s.enoughAdmins(id, signers) {
 			return reason.New(reason.ChannelConsent, "%q", name)
 		}
 	}

@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +20,7 @@ func (x *chain) draftedChannel(name string, nonce byte, members int) ([]byte, *l
 	d := x.draft(name, nonce, members)
 	var sigs []*ledger.DraftSignature
 	for _, who := range []string{govA, govB, govC, govD}[:members] {
-		s, err := d.Sign(x.c.Signer(who))
+		s, err := d.Sign(x.c.Signer(who), x.c.Signer(path.Dir(who)+"/admin-1"))
 		if err != nil {
 			x.t.Fatal(err)
 		}
@@ -198,7 +199,7 @@ func TestChannelDraftRejectsTampering(t *testing.T) {
 	other := x.draft("b2b", 2, 3)
 	var sigs []*ledger.DraftSignature
 	for _, who := range []string{govA, govB, govC} {
-		s, err := d.Sign(x.c.Signer(who))
+		s, err := d.Sign(x.c.Signer(who), x.c.Signer(path.Dir(who)+"/admin-1"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +27,8 @@ func announce(main *ledgertest.Chronicle) *ledgertest.Chronicle {
 	members := []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
 	var signatures []*ledger.DraftSignature
 	for _, member := range members {
-		signatures = append(signatures, testkit.Must(draft.Sign(c.Signer(member))))
+		admin := c.Signer(path.Dir(member) + "/admin-1")
+		signatures = append(signatures, testkit.Must(draft.Sign(c.Signer(member), admin)))
 	}
 	genesis, channel, err := draft.Complete(signatures, c.Key("ca-b/block"))
 	body := ledger.EncodeBody(ledger.OpChannel, testkit.Must(channel, err))
