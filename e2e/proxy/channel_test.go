@@ -22,7 +22,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/govern"
+	"github.com/quorate-pki/quorate/programs/cli/channel"
+	"github.com/quorate-pki/quorate/programs/cli/gov"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -67,7 +68,7 @@ func (w *world) newSpec() string {
 		 "profiles": ["small-cell"], "quota_day": 1000, "quota_total": 100000,
 		 "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme-cells.example"]}]}`)
 	main, public := filepath.Join(w.dir, bootstrap.GenesisName), file+".node/public"
-	w.local("bootstrap", "keys", "--member", "ca-a", "--dir", file+".node")
+	w.local("channel", "keys", "--member", "ca-a", "--dir", file+".node")
 	testkit.Check(w.t, os.Symlink(filepath.Join(w.dir, "orgs/acme-cells"), public+"/acme-cells"))
 	w.local("channel", "draft", "--main", main, "--genesis", file, "--keys", public, "--out", file+".draft")
 	w.local(append([]string{"sign", "--main", main, "--out", file + ".ca-a"}, signDraftArgs(w.dir, file)...)...)
@@ -119,7 +120,7 @@ func (w *world) runningChannel() string {
 	}
 	spec := w.newSpec()
 	w.further = w.createChannel(spec)
-	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, govern.ProposalName)}
+	signed := []string{"--signer", w.governance("ca-a"), filepath.Join(w.further, channel.ProposalName)}
 	logIndex := strings.Fields(w.must("channel propose", signed...))[3]
 	for _, m := range w.quorum() {
 		w.must("gov approve", "--signer", w.governance(m), logIndex)
@@ -127,7 +128,7 @@ func (w *world) runningChannel() string {
 	w.must("channel announce", signed...)
 	block, config := filepath.Join(w.further, bootstrap.GenesisName), spec+".node/node.json"
 	w.must("channel configure", "--genesis", spec, "--member", "ca-a", "--dir", spec+".node", block)
-	w.local("init", "--config", config)
+	w.local("node", "init", "--config", config)
 	both := startFurtherNode(w.t, config, w.node)
 	w.traffic.mu.Lock()
 	defer w.traffic.mu.Unlock()
@@ -187,7 +188,7 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 			a.body, _ = json.Marshal(result)
 			a.status = 200
 		}
-	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(w.newSpec()), govern.ProposalName))
+	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(w.newSpec()), channel.ProposalName))
 
 	dir := w.runningChannel()
 	for name, lie := range map[string]func(c *ledger.FurtherChannel){

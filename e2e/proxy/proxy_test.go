@@ -56,9 +56,8 @@ type world struct {
 
 // An interceptor is the proxy's handler. It forwards requests to the honest node, and lets a hook alter the exchanges.
 type interceptor struct {
-	node string // the URL of the honest node
-
 	mu   sync.Mutex
+	node string         // the URL of the honest node
 	hook hook           // If it is nil, the proxy alters nothing.
 	seen map[string]int // the number of requests of each class
 }

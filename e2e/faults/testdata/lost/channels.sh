@@ -9,7 +9,7 @@ governance() { echo "--signer=q/orgs/ca-$1/governance.key"; }
 mkdir public
 cp -r q/orgs/acme public
 for m in a b c d; do
-	quorate bootstrap keys --member ca-$m --dir b2b/$m
+	quorate channel keys --member ca-$m --dir b2b/$m
 	cp -r b2b/$m/public/ca-$m public
 done
 quorate channel draft --main q/genesis.block --genesis b2b.json --keys public --out b2b.draft
@@ -29,7 +29,7 @@ start_b2b() {
 }
 for m in a b c d; do
 	quorate channel configure --genesis b2b.json --member ca-$m --dir b2b/$m b2b/genesis.block
-	quorate init "$(b2b $m)"
+	quorate node init "$(b2b $m)"
 done
 start_b2b a b c d
 QUORATE_NODE+=,${B2B[a]},${B2B[b]},${B2B[c]},${B2B[d]}
@@ -37,7 +37,7 @@ quorate key new b2b-line
 quorate org key register --channel b2b --signer q/orgs/acme/admin-1.key --org acme --namespace serial:ACME- --namespace dns:acme.example b2b-line.key
 
 # publish_both NAME publishes a new device on both channels.
-publish_both() { publish "$1"; quorate submit --channel b2b --signer b2b-line.key --out "$1/b2b" "$1/cert.pem"; }
+publish_both() { publish "$1"; quorate cert submit --channel b2b --signer b2b-line.key --out "$1/b2b" "$1/cert.pem"; }
 
 publish_both first
 says 'backed up channel b2b' quorate node backup "$(b2b d)" d.zip
@@ -48,7 +48,7 @@ crash b2b-d
 rm -r b2b/d/data
 refuses 'no checkpoint of channel b2b' quorate node restore "$(b2b d)" main.zip
 says 'restored channel b2b' quorate node restore "$(b2b d)" d.zip
-quorate fsck --deep "$(b2b d)"
+quorate node check --deep "$(b2b d)"
 start_b2b d
 await test ! -e b2b/d/data/orderer/rejoin
 crash b2b-a # The next blocks need the restored member.
@@ -60,14 +60,14 @@ rm -r b2b/?/data
 quorate node backup "$(config b)" main.zip
 lose a b c d
 for m in a b c d; do quorate node restore "$(b2b $m)" d.zip; done
-quorate recover plan "$(config a)" --source main.zip "${QUORUM[@]}" main.plan
+quorate node continue plan "$(config a)" --source main.zip "${QUORUM[@]}" main.plan
 approve main.plan a b c
-quorate recover plan "$(b2b a)" --source b.zip "${QUORUM[@]}" b2b.plan
+quorate node continue plan "$(b2b a)" --source b.zip "${QUORUM[@]}" b2b.plan
 for m in a b c; do quorate sign --offline --yes --signer b2b/$m/keys/governance.key b2b.plan; done
-refuses 'bad-approval: the plan is for channel' quorate recover execute "$(b2b a)" --source b.zip main.plan
+refuses 'bad-approval: the plan is for channel' quorate node continue execute "$(b2b a)" --source b.zip main.plan
 for m in a b c d; do
-	quorate recover execute "$(config $m)" --source main.zip main.plan
-	quorate recover execute "$(b2b $m)" --source b.zip b2b.plan
+	quorate node continue execute "$(config $m)" --source main.zip main.plan
+	quorate node continue execute "$(b2b $m)" --source b.zip b2b.plan
 done
 start a b c d
 start_b2b a b c d
@@ -77,5 +77,5 @@ says good quorate cert status --channel b2b second/cert.pem
 refuses 'a recovery plan is not submitted' quorate sign --submit main.plan
 clean
 crash b2b-{a,b,c,d}
-for m in a b c d; do quorate fsck --deep "$(b2b $m)"; done
+for m in a b c d; do quorate node check --deep "$(b2b $m)"; done
 [ -z "$(find b2b -path '*/evidence/*')" ]
