@@ -16,7 +16,7 @@ const denseRun = 32
 
 // manyReceipts is like receipts, but derives the receipts of neighbouring entries from their bundle. That spares the
 // node some 500 hashes for each. It asks for all receipts that it cannot derive.
-func (c *Client) manyReceipts(ctx context.Context, indexes []uint64, ders [][]byte) ([]*Found, error) {
+func manyReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]byte) ([]*Found, error) {
 	out := make([]*Found, 0, len(indexes))
 	for first, end := 0, 0; first < len(indexes); first = end {
 		for end < len(indexes) && indexes[end]/tlog.TileWidth == indexes[first]/tlog.TileWidth {
@@ -25,17 +25,17 @@ func (c *Client) manyReceipts(ctx context.Context, indexes []uint64, ders [][]by
 		if end-first < denseRun {
 			continue
 		}
-		derived := c.deriveReceipts(ctx, indexes[first:end], ders[first:end])
+		derived := deriveReceipts(ctx, c, indexes[first:end], ders[first:end])
 		if derived == nil {
 			break
 		}
-		sparse, err := c.receipts(ctx, indexes[len(out):first], ders[len(out):first])
+		sparse, err := fetchReceipts(ctx, c, indexes[len(out):first], ders[len(out):first])
 		if err != nil {
 			return nil, err
 		}
 		out = append(append(out, sparse...), derived...)
 	}
-	rest, err := c.receipts(ctx, indexes[len(out):], ders[len(out):])
+	rest, err := fetchReceipts(ctx, c, indexes[len(out):], ders[len(out):])
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (c *Client) manyReceipts(ctx context.Context, indexes []uint64, ders [][]by
 // deriveReceipts returns the verified receipts of certificates that share a bundle, or nil if anything fails. A bundle
 // is a subtree, so its entries' proofs differ only below its root, and one proof through that root verifies all of
 // them.
-func (c *Client) deriveReceipts(ctx context.Context, indexes []uint64, ders [][]byte) []*Found {
+func deriveReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]byte) []*Found {
 	raw, err := c.Receipt(ctx, indexes[0])
 	if err != nil {
 		return nil
@@ -56,7 +56,7 @@ func (c *Client) deriveReceipts(ctx context.Context, indexes []uint64, ders [][]
 		return nil
 	}
 	tile, _ := tlog.TileAt(tlog.EntriesLevel, anchor.Index/tlog.TileWidth, checkpoint.Size)
-	if raw, err = c.get(ctx, c.tilePath(tile)); err != nil {
+	if raw, err = c.transport.get(ctx, c.tilePath(tile)); err != nil {
 		return nil
 	}
 	entries, err := tlog.SplitBundle(raw)

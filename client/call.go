@@ -163,7 +163,7 @@ func (c *Caller) cosigned(ctx context.Context, call *ledger.Call, keys []crypto.
 	if call.Signed != nil {
 		call.Signed = new(*call.Signed)
 	} else {
-		_, name, err := c.Client.KeyOwner(ctx, c.Signer.KeyID())
+		_, name, err := c.Client.Registry().KeyOwner(ctx, c.Signer.KeyID())
 		if err != nil {
 			return nil, err
 		}

@@ -31,11 +31,11 @@ type VerifiedCertificateHistory struct {
 // to publish it. [Client.History] returns the history of its device.
 func (c *Client) CertificateHistory(ctx context.Context, der []byte) (*VerifiedCertificateHistory, error) {
 	return withFreshest(c, func(e *VerifiedCertificateHistory) time.Time { return e.AsOf },
-		func() (*VerifiedCertificateHistory, error) { return c.certificateHistory(ctx, der) })
+		func() (*VerifiedCertificateHistory, error) { return fetchCertificateHistory(ctx, c, der) })
 }
 
-func (c *Client) certificateHistory(ctx context.Context, der []byte) (*VerifiedCertificateHistory, error) {
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/history/certificate"), "application/pkix-cert", der)
+func fetchCertificateHistory(ctx context.Context, c *Client, der []byte) (*VerifiedCertificateHistory, error) {
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/history/certificate"), "application/pkix-cert", der)
 	if err != nil {
 		return nil, translate(err)
 	}
@@ -48,22 +48,22 @@ func (c *Client) certificateHistory(ctx context.Context, der []byte) (*VerifiedC
 	if err := p.prove(); err != nil {
 		return nil, err
 	}
-	if err := c.earlierChanges(ctx, &p); err != nil {
+	if err := fetchEarlierChanges(ctx, c, &p); err != nil {
 		return nil, err
 	}
 	return p.out, nil
 }
 
-// earlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after maxListing
+// fetchEarlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after maxListing
 // bytes, and then leaves MoreChanges set.
-func (c *Client) earlierChanges(ctx context.Context, p *certificateVerifier) error {
+func fetchEarlierChanges(ctx context.Context, c *Client, p *certificateVerifier) error {
 	out := p.out
 	for size := 0; out.MoreChanges && size <= c.maxListing; {
 		if len(out.Changes) == 0 {
 			return untrusted("the node reports more changes but lists none")
 		}
 		pub, before := out.Publication, out.Changes[0].LogIndex
-		raw, err := c.do(ctx, http.MethodGet, c.v1("/history/certificate/%d?before=%d", pub.LogIndex, before), "", nil)
+		raw, err := c.transport.do(ctx, http.MethodGet, c.transport.v1("/history/certificate/%d?before=%d", pub.LogIndex, before), "", nil)
 		if err != nil {
 			return translate(err)
 		}

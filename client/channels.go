@@ -13,10 +13,16 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// additionalChannels returns the additional channels that the main channel has created. The result is unverified.
-func (c *Client) additionalChannels(ctx context.Context) ([]ledger.FurtherChannel, error) {
+// Channels finds and verifies the further channels that the main channel records.
+type Channels struct{ c *Client }
+
+// Channels returns the calls for further channels.
+func (c *Client) Channels() Channels { return Channels{c} }
+
+// additional returns the additional channels that the main channel has created. The result is unverified.
+func (chs Channels) additional(ctx context.Context) ([]ledger.FurtherChannel, error) {
 	var out []ledger.FurtherChannel
-	for rec, err := range c.Records(ctx, record.KindFurther, nil, nil) {
+	for rec, err := range chs.c.Records(ctx, record.KindFurther, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -38,18 +44,18 @@ type ChannelInfo struct {
 	Proved bool
 }
 
-// Channels returns the additional channels, sorted by name. The client must be for the main channel. It merges the
+// List returns the additional channels, sorted by name. The client must be for the main channel. It merges the
 // answers of all nodes, because a single node could omit a channel, but it cannot verify that the list is complete.
 // It leaves out a node that is much slower than the others.
-func (c *Client) Channels(ctx context.Context) ([]ChannelInfo, error) {
-	nodes, err := c.PerNode()
+func (chs Channels) List(ctx context.Context) ([]ChannelInfo, error) {
+	nodes, err := chs.c.PerNode()
 	if err != nil {
 		return nil, err
 	}
 	var known map[string]ChannelInfo // nil until a node has answered
 	var failure error
-	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) ([]ChannelInfo, error) {
-		return nodes[node].channels(ctx)
+	for a := range failover.Ask(ctx, chs.c.transport.nodes, 0, func(ctx context.Context, node int) ([]ChannelInfo, error) {
+		return nodes[node].Channels().list(ctx)
 	}) {
 		if a.Err != nil {
 			failure = moreInformative(failure, a.Err)
@@ -70,15 +76,15 @@ func (c *Client) Channels(ctx context.Context) ([]ChannelInfo, error) {
 	return slices.SortedFunc(maps.Values(known), func(a, b ChannelInfo) int { return strings.Compare(a.Name, b.Name) }), nil
 }
 
-// channels returns the reported channels and verifies their announcements. One invalid announcement fails the whole
+// list returns the reported channels and verifies their announcements. One invalid announcement fails the whole
 // list.
-func (c *Client) channels(ctx context.Context) (out []ChannelInfo, err error) {
-	all, err := c.additionalChannels(ctx)
+func (chs Channels) list(ctx context.Context) (out []ChannelInfo, err error) {
+	all, err := chs.additional(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, f := range all {
-		_, err := c.Statement(ctx, &f)
+		_, err := chs.Statement(ctx, &f)
 		if code, _ := reason.CodeOf(err); err != nil && code != reason.ChannelNotCreated {
 			return nil, err
 		}
@@ -89,15 +95,15 @@ func (c *Client) channels(ctx context.Context) (out []ChannelInfo, err error) {
 
 // Statement returns the verified receipt of the log entry that announces the channel f. It does not check the channel's
 // genesis. The error has the code reason.ChannelNotCreated if there is no announcement yet.
-func (c *Client) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byte, error) {
+func (chs Channels) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byte, error) {
 	if f.Restated == 0 {
 		return nil, reason.New(reason.ChannelNotCreated, "channel %q is not announced on the log yet; a member must run quorate channel announce", f.Name)
 	}
-	receipt, err := c.Receipt(ctx, f.Restated)
+	receipt, err := chs.c.Receipt(ctx, f.Restated)
 	if err != nil {
 		return nil, err
 	}
-	proof, _, raw, err := verify.Entry(c.Following(ctx), receipt, nil)
+	proof, _, raw, err := verify.Entry(chs.c.Following(ctx), receipt, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -108,23 +114,23 @@ func (c *Client) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byt
 	return receipt, nil
 }
 
-// ChannelProof fetches the proof of an additional channel and verifies it against the main channel's trust policy. It
+// Proof fetches the proof of an additional channel and verifies it against the main channel's trust policy. It
 // returns the encoded [ledger.ChannelProof] and the verified channel. Config.Nodes must include a node that serves that
 // channel.
-func (c *Client) ChannelProof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
+func (chs Channels) Proof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
 	type proved struct {
 		raw []byte
 		*verify.Further
 	}
-	p, err := withFailover(c, func() (proved, error) {
-		raw, f, err := c.channelProof(ctx, name)
+	p, err := withFailover(chs.c, func() (proved, error) {
+		raw, f, err := chs.proof(ctx, name)
 		return proved{raw, f}, err
 	})
 	return p.raw, p.Further, err
 }
 
-func (c *Client) channelProof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
-	all, err := c.additionalChannels(ctx)
+func (chs Channels) proof(ctx context.Context, name string) ([]byte, *verify.Further, error) {
+	all, err := chs.additional(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -132,44 +138,44 @@ func (c *Client) channelProof(ctx context.Context, name string) ([]byte, *verify
 	if i < 0 {
 		return nil, nil, reason.New(reason.ChannelNotCreated, "%q", name)
 	}
-	statement, err := c.Statement(ctx, &all[i])
+	statement, err := chs.Statement(ctx, &all[i])
 	if err != nil {
 		return nil, nil, err
 	}
-	of, err := c.of(name, nil)
+	of, err := chs.of(name, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	payload, genesisOp, err := of.genesis(ctx)
+	payload, genesisOp, err := fetchGenesis(ctx, of)
 	if err != nil {
 		return nil, nil, err
 	}
 	raw := (&ledger.ChannelProof{Statement: statement, Payload: payload, FirstOperation: genesisOp}).Encode()
-	f, err := verify.Channel(c.Trust(), raw)
+	f, err := verify.Channel(chs.c.Trust(), raw)
 	return raw, f, err
 }
 
 // Name returns the channel's name.
 func (c *Client) Name() string { return c.cfg.Channel }
 
-// Of returns a client for a channel that [Client.ChannelProof] has verified. It uses the same nodes.
-func (c *Client) Of(f *verify.Further) (*Client, error) { return c.of(f.Name, f) }
+// Client returns a client for a channel that [Channels.Proof] has verified. It uses the same nodes.
+func (chs Channels) Client(f *verify.Further) (*Client, error) { return chs.of(f.Name, f) }
 
-func (c *Client) of(name string, f *verify.Further) (*Client, error) {
-	cfg := c.cfg
+func (chs Channels) of(name string, f *verify.Further) (*Client, error) {
+	cfg := chs.c.cfg
 	cfg.Nodes, cfg.Channel, cfg.Policy = slices.Clone(cfg.Nodes), name, nil
 	if f != nil {
 		cfg.Policy = f.Policy
 	}
 	out, err := New(cfg)
 	if err == nil {
-		out.nodes.Prefer(c.nodes.First()) // start with the same node, to avoid those that failed
+		out.transport.nodes.Prefer(chs.c.transport.nodes.First()) // start with the same node, to avoid those that failed
 	}
 	return out, err
 }
 
-// genesis returns the payload of the channel's genesis transaction and the body of its first operation, unverified.
-func (c *Client) genesis(ctx context.Context) (payload, genesisOp []byte, err error) {
+// fetchGenesis returns the payload of the channel's genesis transaction and the body of its first operation, unverified.
+func fetchGenesis(ctx context.Context, c *Client) (payload, genesisOp []byte, err error) {
 	var entries [2]*ledger.Entry
 	for i := range entries {
 		raw, err := c.Entry(ctx, uint64(i))

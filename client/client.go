@@ -5,6 +5,14 @@
 // log. A [Publisher] publishes device certificates, an [Operator] publishes operator certificates, and a [Caller] calls
 // contracts. Package ledger defines the terms.
 //
+// The other calls are grouped by subject, as in c.Registry().Organisations(ctx):
+//
+//   - [Client.Registry]: organisations, namespaces, keys and CAs
+//   - [Client.Contracts]: queries, deployments, roles and call rights
+//   - [Client.Governance]: proposals and admission rules
+//   - [Client.Members]: member sets, and the evidence for renewing a trust policy
+//   - [Client.Channels]: the consortium's further channels
+//
 // # Verified and unverified results
 //
 // A result is verified if package verify has checked its proof against the trust policy. An unverified result is only
@@ -30,7 +38,6 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
@@ -70,10 +77,9 @@ type Client struct {
 	*memberState
 
 	names      sync.Map // verified short names, by ledger.OrgID
-	nodes      *failover.Nodes
-	doubts     atomic.Int64 // calls that are looking for a better answer than one that failed verification
-	maxListing int          // limit on the bytes of a paged listing
-	minSize    uint64       // minimum tree size for status and absence proofs; see Newest
+	transport  *transport
+	maxListing int    // limit on the bytes of a paged listing
+	minSize    uint64 // minimum tree size for status and absence proofs; see Newest
 }
 
 // maxListing limits the total bytes of a paged listing, and Config.Wait limits its total time. Real listings are far
@@ -114,23 +120,25 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Reader != nil {
 		cfg.HTTP = withReader(cfg)
 	}
-	c := &Client{cfg: cfg, memberState: &memberState{}, maxListing: maxListing, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
-	c.cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.
-	if cfg.Policy != nil {
-		if err := c.SetPolicy(cfg.Policy); err != nil {
+	policy := cfg.Policy
+	cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.
+	c := &Client{cfg: cfg, maxListing: maxListing}
+	c.transport = &transport{cfg: cfg, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
+	c.useMembers(&memberState{})
+	if policy != nil {
+		if err := c.SetPolicy(policy); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-func (c *Client) v1(format string, args ...any) string {
-	return "/v1/" + url.PathEscape(c.cfg.Channel) + fmt.Sprintf(format, args...)
-}
+// useMembers sets the knowledge of member sets, which c may share with other clients.
+func (c *Client) useMembers(m *memberState) { c.memberState, c.transport.members = m, m }
 
 // Head returns the node's newest final checkpoint and its details. The result is unverified; see [Client.Checkpoint].
 func (c *Client) Head(ctx context.Context) (ledger.Head, error) {
-	raw, err := c.get(ctx, c.v1("/"))
+	raw, err := c.transport.get(ctx, c.transport.v1("/"))
 	if err != nil {
 		return ledger.Head{}, err
 	}
@@ -145,30 +153,30 @@ func (c *Client) Head(ctx context.Context) (ledger.Head, error) {
 	if out.Root, err = ledger.ParseHash(h.Root); err != nil {
 		return out, untrusted("the head: %v", err)
 	}
-	out.Note, err = c.get(ctx, c.v1("/checkpoint"))
+	out.Note, err = c.transport.get(ctx, c.transport.v1("/checkpoint"))
 	return out, err
 }
 
 // Entry returns the encoded log entry at an index. The result is unverified; see [Client.Event].
 func (c *Client) Entry(ctx context.Context, index uint64) ([]byte, error) {
-	return c.get(ctx, c.v1("/entries/%d", index))
+	return c.transport.get(ctx, c.transport.v1("/entries/%d", index))
 }
 
 // Receipt returns the receipt of a log entry, a C2SP tlog-proof. It does not verify it.
 func (c *Client) Receipt(ctx context.Context, index uint64) ([]byte, error) {
-	return c.get(ctx, c.v1("/receipts/%d", index))
+	return c.transport.get(ctx, c.transport.v1("/receipts/%d", index))
 }
 
 // Status returns the status proof of a log entry without verifying it, and leaves the Status field empty. Use
 // [Client.VerifiedStatus] for a verified status.
 func (c *Client) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
-	proof, err := c.get(ctx, c.v1("/status/%d", index))
+	proof, err := c.transport.get(ctx, c.transport.v1("/status/%d", index))
 	return ledger.StatusAnswer{LogIndex: index, Proof: proof}, err
 }
 
 // Result returns the outcome of the final transaction with the given id. The result is unverified.
 func (c *Client) Result(ctx context.Context, id ledger.Hash) (ledger.Result, error) {
-	raw, err := c.get(ctx, c.v1("/transactions/%x", id))
+	raw, err := c.transport.get(ctx, c.transport.v1("/transactions/%x", id))
 	if err != nil {
 		return ledger.Result{}, err
 	}
@@ -189,7 +197,7 @@ func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []
 			var records []record.Record
 			var more bool
 			asked := time.Now()
-			raw, err := c.ask(ctx, request{method: http.MethodGet, path: c.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
+			raw, err := c.transport.ask(ctx, request{method: http.MethodGet, path: c.transport.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
 				check: func(raw []byte) (err error) {
 					records, more, err = parseRecords(raw, prefix, after)
 					return err
@@ -212,7 +220,7 @@ func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []
 				return
 			}
 			if waited > turnEnds {
-				c.nextNode()
+				c.transport.nextNode()
 				turnEnds = waited + listingTurn
 			}
 		}
@@ -238,8 +246,8 @@ func parseRecords(raw, prefix, after []byte) (records []record.Record, more bool
 
 // Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.
 func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error) {
-	err = c.retryBusy(ctx, tileWait, func() error {
-		data, err = c.get(ctx, c.tilePath(t))
+	err = c.transport.retryBusy(ctx, tileWait, func() error {
+		data, err = c.transport.get(ctx, c.tilePath(t))
 		return err
 	})
 	return data, err
@@ -260,7 +268,7 @@ const tileWait = 20 * time.Second
 // Submit sends an encoded [ledger.Submission] and waits until it is final. The result is unverified; see
 // [Client.Transact].
 func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	raw, err := c.post(ctx, c.v1("/transactions"), submission)
+	raw, err := c.transport.post(ctx, c.transport.v1("/transactions"), submission)
 	if err != nil {
 		return ledger.Result{}, translate(err)
 	}
@@ -282,7 +290,7 @@ func (c *Client) Forward(ctx context.Context, submission []byte, check func(*led
 // DryRun returns the verdicts that a submission would get now, without recording it. The submission must be signed with
 // [ledger.ForDryRun]. The verdicts are unverified.
 func (c *Client) DryRun(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/dry-run"), "application/cbor", submission)
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/dry-run"), "application/cbor", submission)
 	if err != nil {
 		return nil, translate(err)
 	}

@@ -183,7 +183,7 @@ func TestChannelsOfSlowNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = cl.Channels(t.Context())
+		_, err = cl.Channels().List(t.Context())
 		return err
 	}
 	if err := channels(hangs.URL, knowsNone.URL); err != nil {

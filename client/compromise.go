@@ -89,7 +89,8 @@ func (c *Client) only(node string) (*Client, error) {
 	cfg.Nodes = []string{node}
 	one, err := New(cfg)
 	if err == nil {
-		one.memberState, one.minSize = c.memberState, c.minSize
+		one.useMembers(c.memberState)
+		one.minSize = c.minSize
 	}
 	return one, err
 }

@@ -20,9 +20,15 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
+// Contracts reads and administers a channel's contracts. A [Caller] calls their commands.
+type Contracts struct{ c *Client }
+
+// Contracts returns the calls for contracts.
+func (c *Client) Contracts() Contracts { return Contracts{c} }
+
 // contractPath returns the path of a route of a contract.
-func (c *Client) contractPath(name, route string, values url.Values) string {
-	return c.v1("/contracts/%s%s?%s", url.PathEscape(name), route, values.Encode())
+func (t *transport) contractPath(name, route string, values url.Values) string {
+	return t.v1("/contracts/%s%s?%s", url.PathEscape(name), route, values.Encode())
 }
 
 func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
@@ -32,8 +38,8 @@ func getJSON[T any](ctx context.Context, c *Client, path string) (*T, error) {
 // askJSON is like getJSON, for any request.
 func askJSON[T any](ctx context.Context, c *Client, r request) (*T, error) {
 	var raw []byte
-	err := c.retryBusy(ctx, failover.Long, func() (err error) {
-		raw, err = c.ask(ctx, r)
+	err := c.transport.retryBusy(ctx, failover.Long, func() (err error) {
+		raw, err = c.transport.ask(ctx, r)
 		return translate(err)
 	})
 	if err != nil {
@@ -46,9 +52,9 @@ func askJSON[T any](ctx context.Context, c *Client, r request) (*T, error) {
 	return v, nil
 }
 
-// Contracts lists the deployed contracts. The result is unverified.
-func (c *Client) Contracts(ctx context.Context) ([]wire.Contract, error) {
-	list, err := getJSON[wire.ContractList](ctx, c, c.v1("/contracts"))
+// List lists the deployed contracts. The result is unverified.
+func (cs Contracts) List(ctx context.Context) ([]wire.Contract, error) {
+	list, err := getJSON[wire.ContractList](ctx, cs.c, cs.c.transport.v1("/contracts"))
 	if err != nil {
 		return nil, err
 	}
@@ -56,9 +62,9 @@ func (c *Client) Contracts(ctx context.Context) ([]wire.Contract, error) {
 }
 
 // Contract returns a contract with its declaration and source, or reason.UnknownContract. The result is unverified.
-func (c *Client) Contract(ctx context.Context, name string) (*wire.Contract, error) {
-	return withFailover(c, func() (*wire.Contract, error) {
-		deployed, err := getJSON[wire.Contract](ctx, c, c.contractPath(name, "", nil))
+func (cs Contracts) Contract(ctx context.Context, name string) (*wire.Contract, error) {
+	return withFailover(cs.c, func() (*wire.Contract, error) {
+		deployed, err := getJSON[wire.Contract](ctx, cs.c, cs.c.transport.contractPath(name, "", nil))
 		if err == nil && deployed.Declaration == nil {
 			return nil, untrusted("contract %s has no declaration", name)
 		}
@@ -68,7 +74,7 @@ func (c *Client) Contract(ctx context.Context, name string) (*wire.Contract, err
 
 // Query runs a query at one node and returns its decoded result, which carries no proof. For a paged query, next is
 // the Page.After of the following page, or empty on the last. A Page.Limit of 0 means 100.
-func (c *Client) Query(ctx context.Context, name, query string, arguments map[string]any, page contract.Page) (result any, next string, err error) {
+func (cs Contracts) Query(ctx context.Context, name, query string, arguments map[string]any, page contract.Page) (result any, next string, err error) {
 	encoded, err := contract.EncodeValue(arguments)
 	if err != nil {
 		return nil, "", reason.New(reason.BadArguments, "%v", err)
@@ -78,8 +84,8 @@ func (c *Client) Query(ctx context.Context, name, query string, arguments map[st
 		values.Set("page.limit", strconv.Itoa(page.Limit))
 	}
 	var raw []byte
-	err = c.retryBusy(ctx, failover.Long, func() error {
-		raw, err = c.do(ctx, http.MethodPost, c.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
+	err = cs.c.transport.retryBusy(ctx, failover.Long, func() error {
+		raw, err = cs.c.transport.do(ctx, http.MethodPost, cs.c.transport.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
 		return translate(err)
 	})
 	if err != nil {
@@ -94,10 +100,10 @@ func (c *Client) Query(ctx context.Context, name, query string, arguments map[st
 }
 
 // QueryAll yields the items of all pages of a paged query. Later pages may see a newer state.
-func (c *Client) QueryAll(ctx context.Context, name, query string, arguments map[string]any) iter.Seq2[any, error] {
+func (cs Contracts) QueryAll(ctx context.Context, name, query string, arguments map[string]any) iter.Seq2[any, error] {
 	return func(yield func(any, error) bool) {
 		for page := (contract.Page{}); ; {
-			result, next, err := c.Query(ctx, name, query, arguments, page)
+			result, next, err := cs.Query(ctx, name, query, arguments, page)
 			items, ok := result.([]any)
 			if err == nil && (!ok || next != "" && next == page.After) {
 				err = fmt.Errorf("query %s of %s does not return pages of a list", query, name)
@@ -133,20 +139,20 @@ const defaultValueAge = 5 * time.Minute
 // Get returns the value of a contract's key and verifies that it was current at most Config.MaxAge ago, or five
 // minutes if that is 0. The error wraps ledger.ErrNotFound if the key is deleted, or if the nodes say that it was never
 // written; the latter cannot be proved.
-func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
-	v, err := withFailover(c, func() (*Value, error) {
-		path := c.contractPath(name, "/value", url.Values{"key": {key}})
-		reported, err := askJSON[wire.Value](ctx, c, request{method: http.MethodGet, path: path, attestable: true})
+func (cs Contracts) Get(ctx context.Context, name, key string) (*Value, error) {
+	v, err := withFailover(cs.c, func() (*Value, error) {
+		path := cs.c.transport.contractPath(name, "/value", url.Values{"key": {key}})
+		reported, err := askJSON[wire.Value](ctx, cs.c, request{method: http.MethodGet, path: path, attestable: true})
 		if err != nil {
 			return nil, err
 		}
 		v := &Value{Receipt: []byte(reported.Receipt), StatusProof: []byte(reported.StatusProof)}
-		w, status, err := verify.Value(tlog.CachingVerifier(c.Following(ctx)), v.Receipt, v.StatusProof, name, key, c.cfg.Now(), cmp.Or(c.cfg.MaxAge, defaultValueAge))
+		w, status, err := verify.Value(tlog.CachingVerifier(cs.c.Following(ctx)), v.Receipt, v.StatusProof, name, key, cs.c.cfg.Now(), cmp.Or(cs.c.cfg.MaxAge, defaultValueAge))
 		if err != nil {
 			return nil, err
 		}
-		if status.Size < c.minSize {
-			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, c.minSize)
+		if status.Size < cs.c.minSize {
+			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, cs.c.minSize)
 		}
 		v.LogIndex, v.Written, v.AsOf = w.LogIndex, w.Time.Time(), status.AsOf
 		v.Value, err = decodeValue(w.Value)
@@ -160,8 +166,8 @@ func (c *Client) Get(ctx context.Context, name, key string) (*Value, error) {
 
 // KeyHistory yields the writes to a contract's key, newest first. Each is verified and names the next, so none is
 // left out between them. Use Get to verify which is the current one.
-func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[wire.Event, error] {
-	return c.contractHistory(ctx, name, url.Values{"key": {key}}, func(before, e *wire.Event) bool {
+func (cs Contracts) KeyHistory(ctx context.Context, name, key string) iter.Seq2[wire.Event, error] {
+	return cs.history(ctx, name, url.Values{"key": {key}}, func(before, e *wire.Event) bool {
 		if e == nil {
 			return before != nil && before.Write.Previous == 0
 		}
@@ -171,24 +177,24 @@ func (c *Client) KeyHistory(ctx context.Context, name, key string) iter.Seq2[wir
 
 // BusinessHistory yields the accepted calls with a business id, oldest first. It verifies each call, but cannot verify
 // that the list is complete.
-func (c *Client) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[wire.Event, error] {
-	return c.contractHistory(ctx, name, url.Values{"business": {business}}, func(before, e *wire.Event) bool {
+func (cs Contracts) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[wire.Event, error] {
+	return cs.history(ctx, name, url.Values{"business": {business}}, func(before, e *wire.Event) bool {
 		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business && (before == nil || before.LogIndex < e.LogIndex)
 	})
 }
 
-// contractHistory verifies the pages of a history. follows reports whether e may come after before; before is nil at
+// history verifies the pages of a history. follows reports whether e may come after before; before is nil at
 // the start, and e is nil at the end.
-func (c *Client) contractHistory(ctx context.Context, name string, values url.Values, follows func(before, e *wire.Event) bool) iter.Seq2[wire.Event, error] {
+func (cs Contracts) history(ctx context.Context, name string, values url.Values, follows func(before, e *wire.Event) bool) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
 		var before *wire.Event
 		for from := uint64(0); ; {
-			page, err := getJSON[wire.ContractHistory](ctx, c, c.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
+			page, err := getJSON[wire.ContractHistory](ctx, cs.c, cs.c.transport.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
 			if err != nil {
 				yield(wire.Event{}, err)
 				return
 			}
-			trust := tlog.CachingVerifier(c.Following(ctx))
+			trust := tlog.CachingVerifier(cs.c.Following(ctx))
 			for _, reported := range page.Entries {
 				e, err := eventOf(trust, []byte(reported.Receipt), reported.LogIndex)
 				if err == nil && !follows(before, &e) {

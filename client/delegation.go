@@ -13,8 +13,8 @@ import (
 // Delegate uploads a DER OCSP responder certificate that a registered CA issued for a node's member. Only the node's
 // later OCSP responses prove that it uses the certificate.
 func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
-	return c.retryBusy(ctx, c.cfg.Wait, func() error {
-		raw, err := c.do(ctx, http.MethodPost, c.v1("/delegations"), "application/pkix-cert", certificate)
+	return c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
+		raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/delegations"), "application/pkix-cert", certificate)
 		if err != nil {
 			return translate(err)
 		}

@@ -20,24 +20,24 @@ const proposalLifetime = 14 * 24 * time.Hour
 // Deploy stores a contract's source and proposes to install it, or to upgrade the contract with this name. The keys are
 // members' governance keys: the first proposes, and all approve. It returns the index of the proposal, on which the
 // other members vote if these are not a quorum.
-func (c *Client) Deploy(ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer) (proposal uint64, err error) {
+func (cs Contracts) Deploy(ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer) (proposal uint64, err error) {
 	if len(keys) == 0 {
 		return 0, errNoKey
 	}
-	parts, body, err := c.Deployment(ctx, name, source, parameters)
+	parts, body, err := cs.Deployment(ctx, name, source, parameters)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := c.operateAll(ctx, parts, keys[0]); err != nil {
+	if _, err := cs.operateAll(ctx, parts, keys[0]); err != nil {
 		return 0, fmt.Errorf("storing the source: %w", err)
 	}
-	return c.proposeAndApprove(ctx, body, keys)
+	return cs.proposeAndApprove(ctx, body, keys)
 }
 
 // Deployment returns the encoded operations that store a contract's source, and the one that then proposes to install
 // or upgrade it. They need two transactions. One member's governance key signs them, or enough admins of any
 // organisation.
-func (c *Client) Deployment(ctx context.Context, name string, source []byte, parameters map[string]any) (parts [][]byte, proposal []byte, err error) {
+func (cs Contracts) Deployment(ctx context.Context, name string, source []byte, parameters map[string]any) (parts [][]byte, proposal []byte, err error) {
 	d := &ledger.Deploy{Name: name, Version: 1}
 	parts, d.Parts = ledger.SplitSource(source)
 	if d.Parameters, err = contract.EncodeValue(parameters); err != nil {
@@ -46,7 +46,7 @@ func (c *Client) Deployment(ctx context.Context, name string, source []byte, par
 	if err := d.Check(); err != nil {
 		return nil, nil, reason.New(reason.BadContract, "%v", err)
 	}
-	current, err := record.ReadContract(record.GetterOf(ctx, c), name)
+	current, err := record.ReadContract(record.GetterOf(ctx, cs.c), name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -55,12 +55,12 @@ func (c *Client) Deployment(ctx context.Context, name string, source []byte, par
 		d.Version = current.Version + 1
 		title = fmt.Sprintf("Upgrade contract %s to version %d", name, d.Version)
 	}
-	proposal, err = c.deploymentProposal(ctx, title, d)
+	proposal, err = cs.deploymentProposal(ctx, title, d)
 	return parts, proposal, err
 }
 
 // Pause proposes to pause a contract, or to resume it if paused is false. Its keys and result are those of Deploy.
-func (c *Client) Pause(ctx context.Context, name string, paused bool, keys ...ledger.Signer) (proposal uint64, err error) {
+func (cs Contracts) Pause(ctx context.Context, name string, paused bool, keys ...ledger.Signer) (proposal uint64, err error) {
 	if len(keys) == 0 {
 		return 0, errNoKey
 	}
@@ -68,20 +68,20 @@ func (c *Client) Pause(ctx context.Context, name string, paused bool, keys ...le
 	if paused {
 		title = "Pause contract " + name
 	}
-	body, err := c.deploymentProposal(ctx, title, &ledger.Deploy{Name: name, Paused: paused})
+	body, err := cs.deploymentProposal(ctx, title, &ledger.Deploy{Name: name, Paused: paused})
 	if err != nil {
 		return 0, err
 	}
-	return c.proposeAndApprove(ctx, body, keys)
+	return cs.proposeAndApprove(ctx, body, keys)
 }
 
 var errNoKey = errors.New("no key to sign with")
 
-func (c *Client) deploymentProposal(ctx context.Context, title string, d *ledger.Deploy) ([]byte, error) {
-	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)}, Expires: ledger.MillisOf(c.cfg.Now().Add(proposalLifetime))}
+func (cs Contracts) deploymentProposal(ctx context.Context, title string, d *ledger.Deploy) ([]byte, error) {
+	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)}, Expires: ledger.MillisOf(cs.c.cfg.Now().Add(proposalLifetime))}
 	rand.Read(p.Nonce[:])
 	if !d.Paused {
-		channel, err := c.channelRecord(ctx)
+		channel, err := fetchChannelRecord(ctx, cs.c)
 		if err != nil {
 			return nil, err
 		}
@@ -90,21 +90,21 @@ func (c *Client) deploymentProposal(ctx context.Context, title string, d *ledger
 	return ledger.EncodeBody(ledger.OpPropose, p), nil
 }
 
-func (c *Client) proposeAndApprove(ctx context.Context, body []byte, keys []ledger.Signer) (uint64, error) {
-	proposal, err := c.operateAll(ctx, [][]byte{body}, keys[0])
+func (cs Contracts) proposeAndApprove(ctx context.Context, body []byte, keys []ledger.Signer) (uint64, error) {
+	proposal, err := cs.operateAll(ctx, [][]byte{body}, keys[0])
 	if err != nil {
 		return 0, fmt.Errorf("proposing: %w", err)
 	}
 	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: proposal, Digest: ledger.Sum(body), Choice: ledger.Approve})
-	if _, err := c.operateAll(ctx, [][]byte{vote}, keys...); err != nil {
+	if _, err := cs.operateAll(ctx, [][]byte{vote}, keys...); err != nil {
 		return proposal, fmt.Errorf("approving proposal %d: %w", proposal, err)
 	}
 	return proposal, nil
 }
 
 // operateAll submits operations that succeed or fail together, and returns the index of the first one's entry.
-func (c *Client) operateAll(ctx context.Context, bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
-	res, err := c.Operate(ctx, bodies, ledger.AllOrNothing, c.cfg.Now(), keys...)
+func (cs Contracts) operateAll(ctx context.Context, bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
+	res, err := cs.c.Operate(ctx, bodies, ledger.AllOrNothing, cs.c.cfg.Now(), keys...)
 	if err != nil {
 		return 0, err
 	}
@@ -116,10 +116,10 @@ func (c *Client) operateAll(ctx context.Context, bodies [][]byte, keys ...ledger
 	return res.Verdicts[0].LogIndex, nil
 }
 
-// ContractSource returns the source text whose parts a deployment names. It checks their hashes.
-func (c *Client) ContractSource(ctx context.Context, parts []ledger.Hash) ([]byte, error) {
-	return withFailover(c, func() ([]byte, error) {
-		source, err := record.ReadSource(record.GetterOf(ctx, c), parts)
+// Source returns the source text whose parts a deployment names. It checks their hashes.
+func (cs Contracts) Source(ctx context.Context, parts []ledger.Hash) ([]byte, error) {
+	return withFailover(cs.c, func() ([]byte, error) {
+		source, err := record.ReadSource(record.GetterOf(ctx, cs.c), parts)
 		if err == nil && source == nil {
 			err = reason.New(reason.UnknownSource, "")
 		}
@@ -129,14 +129,14 @@ func (c *Client) ContractSource(ctx context.Context, parts []ledger.Hash) ([]byt
 
 // Appoint gives or withdraws up to ledger.MaxOperations roles, all or none. The keys are enough admins of one
 // organisation, or its service key with ledger.RightAppoint. A zero Organisation stands for the keys' organisation.
-func (c *Client) Appoint(ctx context.Context, appointments []ledger.Appoint, keys ...ledger.Signer) error {
+func (cs Contracts) Appoint(ctx context.Context, appointments []ledger.Appoint, keys ...ledger.Signer) error {
 	if len(keys) == 0 {
 		return errNoKey
 	}
 	var owner ledger.OrgID
 	if slices.ContainsFunc(appointments, func(a ledger.Appoint) bool { return a.Organisation.IsZero() }) {
 		var err error
-		if owner, _, err = c.KeyOwner(ctx, keys[0].KeyID()); err != nil {
+		if owner, _, err = cs.c.Registry().KeyOwner(ctx, keys[0].KeyID()); err != nil {
 			return err
 		}
 	}
@@ -150,16 +150,16 @@ func (c *Client) Appoint(ctx context.Context, appointments []ledger.Appoint, key
 		}
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
 	}
-	_, err := c.operateAll(ctx, bodies, keys...)
+	_, err := cs.operateAll(ctx, bodies, keys...)
 	return err
 }
 
 // KeyOwner returns the id and the short name of the organisation that a registered key belongs to. The result is
 // unverified.
-func (c *Client) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID, string, error) {
+func (reg Registry) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID, string, error) {
 	var registered record.RegisteredKey
 	var owner record.Org
-	get := record.GetterOf(ctx, c)
+	get := record.GetterOf(ctx, reg.c)
 	found, err := get.Into(record.KindRegistry, key[:], &registered)
 	if found {
 		found, err = get.Into(record.KindOrg, registered.Owner[:], &owner)

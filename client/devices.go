@@ -121,17 +121,17 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 // [record.HeldID]. A nil result means that the nodes report no such device, which is not verified.
 func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	sources := c.Sources()
-	d, err := c.heldDevice(ctx, key, holder)
+	d, err := fetchHeldDevice(ctx, c, key, holder)
 	for _, other := range sources[1:] {
 		if d != nil || err != nil {
 			break
 		}
-		d, _ = other.heldDevice(ctx, key, holder) // After a failure, the first answer stands.
+		d, _ = fetchHeldDevice(ctx, other, key, holder) // After a failure, the first answer stands.
 	}
 	return d, err
 }
 
-func (c *Client) heldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
+func fetchHeldDevice(ctx context.Context, c *Client, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	id, found, err := record.HeldID(record.GetterOf(ctx, c), key, holder)
 	if err != nil || !found {
 		return nil, err
@@ -153,11 +153,11 @@ func (c *Client) heldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
 	var out []*Device
 	for part := range slices.Chunk(ids, wire.MaxDevices) {
-		some, err := c.freshDevices(ctx, part)
+		some, err := freshDevices(ctx, c, part)
 		if err != nil {
 			return nil, err
 		}
-		c.findMissing(ctx, part, some)
+		findMissing(ctx, c, part, some)
 		out = append(out, some...)
 	}
 	return out, nil
@@ -165,7 +165,7 @@ func (c *Client) Devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 
 // findMissing asks the other nodes for the devices that are nil, so that one node cannot deny that they exist. The
 // client stays with a node that knows more.
-func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*Device) {
+func findMissing(ctx context.Context, c *Client, ids []ledger.Hash, devices []*Device) {
 	if !slices.Contains(devices, nil) {
 		return
 	}
@@ -180,16 +180,16 @@ func (c *Client) findMissing(ctx context.Context, ids []ledger.Hash, devices []*
 		if len(missing) == 0 {
 			return
 		}
-		found, _ := other.freshDevices(ctx, missing) // After a failure, the first answer stands.
+		found, _ := freshDevices(ctx, other, missing) // After a failure, the first answer stands.
 		for i, d := range found {
 			if devices[at[i]] = d; d != nil {
-				c.nodes.Prefer(other.nodes.First())
+				c.transport.nodes.Prefer(other.transport.nodes.First())
 			}
 		}
 	}
 }
 
-func (c *Client) freshDevices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
+func freshDevices(ctx context.Context, c *Client, ids []ledger.Hash) ([]*Device, error) {
 	oldest := func(devices []*Device) time.Time {
 		t := c.cfg.Now()
 		for _, d := range devices {
@@ -199,14 +199,14 @@ func (c *Client) freshDevices(ctx context.Context, ids []ledger.Hash) ([]*Device
 		}
 		return t
 	}
-	devices, err := withFreshest(c, oldest, func() ([]*Device, error) { return c.devices(ctx, ids) })
+	devices, err := withFreshest(c, oldest, func() ([]*Device, error) { return fetchDevices(ctx, c, ids) })
 	if err != nil {
 		return nil, err
 	}
 	return devices, nil
 }
 
-func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, error) {
+func fetchDevices(ctx context.Context, c *Client, ids []ledger.Hash) ([]*Device, error) {
 	var q wire.DeviceIDs
 	for _, id := range ids {
 		q.IDs = append(q.IDs, hex.EncodeToString(id[:]))
@@ -215,14 +215,14 @@ func (c *Client) devices(ctx context.Context, ids []ledger.Hash) ([]*Device, err
 	if err != nil {
 		return nil, err
 	}
-	raw, err := c.ask(ctx, request{method: http.MethodPost, path: c.v1("/devices"), contentType: "application/json",
+	raw, err := c.transport.ask(ctx, request{method: http.MethodPost, path: c.transport.v1("/devices"), contentType: "application/json",
 		body: body, attestable: true})
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(ids) > 1 {
-		first, err := c.devices(ctx, ids[:len(ids)/2])
+		first, err := fetchDevices(ctx, c, ids[:len(ids)/2])
 		if err != nil {
 			return nil, err
 		}
-		second, err := c.devices(ctx, ids[len(ids)/2:])
+		second, err := fetchDevices(ctx, c, ids[len(ids)/2:])
 		return append(first, second...), err
 	}
 	if err != nil {
@@ -255,7 +255,7 @@ func (c *Client) organisationName(ctx context.Context, id ledger.OrgID) (string,
 	if name, ok := c.names.Load(id); ok {
 		return name.(string), nil
 	}
-	org, err := c.OrganisationOf(ctx, id)
+	org, err := c.Registry().OrganisationOf(ctx, id)
 	if err != nil {
 		return "", err
 	}

@@ -15,11 +15,11 @@ func (c *Client) CheckEvidence(ctx context.Context, evidence []byte) (fact *ledg
 	if err != nil {
 		return nil, "", err
 	}
-	channel, err := withFailover(c, func() (ledger.Hash, error) { return c.channel(ctx) })
+	channel, err := withFailover(c, func() (ledger.Hash, error) { return fetchChannelID(ctx, c) })
 	if err != nil {
 		return nil, "", err
 	}
-	sets, err := withFailover(c, func() ([]*ledger.MemberSet, error) { return c.memberSets(ctx) })
+	sets, err := withFailover(c, func() ([]*ledger.MemberSet, error) { return c.Members().all(ctx) })
 	if err != nil {
 		return nil, "", err
 	}

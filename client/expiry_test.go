@@ -33,7 +33,7 @@ func TestPolicyExpiresWhileRunning(t *testing.T) {
 	if _, _, err := x.Checkpoint(t.Context()); codeOf(err) != reason.PolicyExpired {
 		t.Errorf("after the policy expired: %v", err)
 	}
-	if err := x.FollowMembers(t.Context()); codeOf(err) != reason.PolicyExpired {
+	if err := x.Members().Follow(t.Context()); codeOf(err) != reason.PolicyExpired {
 		t.Errorf("following member sets after the policy expired: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // conclusive. A dishonest node therefore costs only time. If every node fails, it returns the first result.
 // Submitting the same bytes to several nodes is safe.
 func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
-	at := c.nodes.First() // concurrent calls may change it
+	at := c.transport.nodes.First() // concurrent calls may change it
 	first, err := ask()
 	if err == nil {
 		return first, nil
@@ -28,10 +28,10 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 		// A node that sends false answers quickly must not win every race against slower, honest ones.
 		if !doubting && !rejected(last) && !errors.Is(last, ledger.ErrNotFound) {
 			doubting = true
-			c.doubts.Add(1)
-			defer c.doubts.Add(-1)
+			c.transport.doubts.Add(1)
+			defer c.transport.doubts.Add(-1)
 		}
-		c.nodes.Prefer(at + asked)
+		c.transport.nodes.Prefer(at + asked)
 		var v T
 		if v, last = ask(); last == nil {
 			return v, nil
@@ -41,11 +41,10 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 	return first, err
 }
 
-func (c *Client) nextNode() { c.nodes.Prefer(c.nodes.First() + 1) }
-
 // fork returns a client that starts at the same node, and chooses its nodes separately from then on.
 func (c *Client) fork() *Client {
-	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize, nodes: c.nodes.Fork()}
+	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize,
+		transport: &transport{cfg: c.cfg, members: c.memberState, nodes: c.transport.nodes.Fork()}}
 }
 
 // Sources returns a client that starts at each of the nodes. The first is c. Ask them in turn for something that a node
@@ -55,7 +54,7 @@ func (c *Client) Sources() []*Client {
 	sources := []*Client{c}
 	for len(sources) < len(c.cfg.Nodes) {
 		next := sources[len(sources)-1].fork()
-		next.nextNode()
+		next.transport.nextNode()
 		sources = append(sources, next)
 	}
 	return sources
@@ -81,7 +80,7 @@ func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error
 			return v, err
 		}
 		now := c.cfg.Now()
-		if age := now.Sub(asOf(v)); c.nodes.Behind(asOf(v), now) || c.cfg.MaxAge > 0 && age > c.cfg.MaxAge {
+		if age := now.Sub(asOf(v)); c.transport.nodes.Behind(asOf(v), now) || c.cfg.MaxAge > 0 && age > c.cfg.MaxAge {
 			old, err = append(old, v), reason.New(reason.Stale, "as of %s ago", age.Round(time.Second))
 		}
 		return v, err
@@ -95,18 +94,18 @@ func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error
 // Channel returns the verified channel id, which is the id of the transaction at log index 0. Without verification, a
 // node could make the client sign a transaction for another channel.
 func (c *Client) Channel(ctx context.Context) (ledger.Hash, error) {
-	return withFailover(c, func() (ledger.Hash, error) { return c.channel(ctx) })
+	return withFailover(c, func() (ledger.Hash, error) { return fetchChannelID(ctx, c) })
 }
 
 // Find looks up a DER certificate and verifies its receipt. It does not check the certificate's status; use
 // [Client.VerifiedStatus] for that. It returns [ledger.ErrNotFound], unverified, if the certificate is not published.
 // [Client.Lookup] has several members confirm that.
 func (c *Client) Find(ctx context.Context, der []byte) (*Found, error) {
-	return withFailover(c, func() (*Found, error) { return c.find(ctx, der) })
+	return withFailover(c, func() (*Found, error) { return findCertificate(ctx, c, der) })
 }
 
 // Receipts fetches and verifies up to 1,024 receipts. The DER certificate ders[i] must be at the log
 // index indexes[i]. The results are in the same order.
 func (c *Client) Receipts(ctx context.Context, indexes []uint64, ders [][]byte) ([]*Found, error) {
-	return withFailover(c, func() ([]*Found, error) { return c.manyReceipts(ctx, indexes, ders) })
+	return withFailover(c, func() ([]*Found, error) { return manyReceipts(ctx, c, indexes, ders) })
 }

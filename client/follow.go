@@ -47,13 +47,13 @@ type Followed struct {
 // call of Next verifies it.
 func (c *Client) Follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
 	c = c.fork()
-	return withFailover(c, func() (*Follower, error) { return c.follow(ctx, from, root) })
+	return withFailover(c, func() (*Follower, error) { return newFollower(ctx, c, from, root) })
 }
 
 // NextNode makes the follower continue at the next node. It does not affect the client's other requests.
-func (f *Follower) NextNode() { f.c.nextNode() }
+func (f *Follower) NextNode() { f.c.transport.nextNode() }
 
-func (c *Client) follow(ctx context.Context, from uint64, root *ledger.Hash) (*Follower, error) {
+func newFollower(ctx context.Context, c *Client, from uint64, root *ledger.Hash) (*Follower, error) {
 	tree, err := tlog.OpenTileTree(tiles{ctx, c}, from)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, fmt.Errorf("log index %d is beyond the end of the nodes' log: %w", from, err)
@@ -82,7 +82,7 @@ func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, err
 	again := false
 	s, err := withFreshest(f.c, (*feedStep).merit, func() (*feedStep, error) {
 		if again && !f.begun { // the starting tree came from the node that just failed, so fetch it again
-			other, err := f.c.follow(ctx, f.edge.Size(), nil)
+			other, err := newFollower(ctx, f.c, f.edge.Size(), nil)
 			if err != nil {
 				return nil, err
 			}
@@ -127,8 +127,8 @@ func (s *feedStep) merit() time.Time {
 const pageTime = time.Second
 
 func (f *Follower) next(ctx context.Context, wait time.Duration, out *feedStep) error {
-	path := f.c.v1("/events?from=%d&wait=%d&bare=1", f.edge.Size(), wait/time.Second)
-	raw, err := f.c.ask(ctx, request{method: http.MethodGet, path: path, takes: wait + pageTime})
+	path := f.c.transport.v1("/events?from=%d&wait=%d&bare=1", f.edge.Size(), wait/time.Second)
+	raw, err := f.c.transport.ask(ctx, request{method: http.MethodGet, path: path, takes: wait + pageTime})
 	if err != nil {
 		return translate(err)
 	}
@@ -190,7 +190,7 @@ func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) (err
 		out.LastBlock = tlog.Checkpoint{Origin: v.Origin, Size: lastBlock.Size(), Root: lastBlock.Root()}
 	}
 	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(), time.Unix(int64(v.Time), 0).UTC()
-	f.c.nodes.Saw(out.AsOf, f.c.cfg.Now())
+	f.c.transport.nodes.Saw(out.AsOf, f.c.cfg.Now())
 	return nil
 }
 

@@ -12,8 +12,13 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/verify"
 )
+
+// Governance reads a channel's proposals and admission rules. [Client.Operate] submits proposals and votes.
+type Governance struct{ c *Client }
+
+// Governance returns the calls for proposals and admission rules.
+func (c *Client) Governance() Governance { return Governance{c} }
 
 // Operate signs encoded operations as one transaction, submits it and waits until it is final. It returns the verdicts,
 // verified against the transaction's log entry. A rejected operation is a verdict, not an error. The transaction's
@@ -63,16 +68,16 @@ func (c *Client) operation(ctx context.Context, bodies [][]byte, mode ledger.Mod
 
 // Proposals returns a page of the proposals below the log index before, newest first. If before is 0, it starts with
 // the newest. The result is unverified.
-func (c *Client) Proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
-	return withFailover(c, func() (*wire.Proposals, error) { return c.proposals(ctx, before) })
+func (gov Governance) Proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
+	return withFailover(gov.c, func() (*wire.Proposals, error) { return gov.proposals(ctx, before) })
 }
 
-func (c *Client) proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
-	path := c.v1("/proposals")
+func (gov Governance) proposals(ctx context.Context, before uint64) (*wire.Proposals, error) {
+	path := gov.c.transport.v1("/proposals")
 	if before > 0 {
-		path = c.v1("/proposals?before=%d", before)
+		path = gov.c.transport.v1("/proposals?before=%d", before)
 	}
-	raw, err := c.get(ctx, path)
+	raw, err := gov.c.transport.get(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -85,12 +90,12 @@ func (c *Client) proposals(ctx context.Context, before uint64) (*wire.Proposals,
 
 // Proposal returns the proposal at a log index, and verifies its content, the reported votes and the decision. It
 // cannot verify that there are no later votes, or whether an approved proposal is waiting, in effect or failed.
-func (c *Client) Proposal(ctx context.Context, index uint64) (*wire.ProposalPage, error) {
-	return withFailover(c, func() (*wire.ProposalPage, error) { return c.proposal(ctx, index) })
+func (gov Governance) Proposal(ctx context.Context, index uint64) (*wire.ProposalPage, error) {
+	return withFailover(gov.c, func() (*wire.ProposalPage, error) { return gov.proposal(ctx, index) })
 }
 
-func (c *Client) proposal(ctx context.Context, index uint64) (*wire.ProposalPage, error) {
-	raw, err := c.get(ctx, c.v1("/proposals/%d", index))
+func (gov Governance) proposal(ctx context.Context, index uint64) (*wire.ProposalPage, error) {
+	raw, err := gov.c.transport.get(ctx, gov.c.transport.v1("/proposals/%d", index))
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +103,7 @@ func (c *Client) proposal(ctx context.Context, index uint64) (*wire.ProposalPage
 	if err := json.Unmarshal(raw, reported); err != nil || reported.Votes == nil {
 		return nil, untrusted("malformed proposal or votes: %v", err)
 	}
-	p := prover{tlog.CachingVerifier(c.Following(ctx))}
+	p := prover{tlog.CachingVerifier(gov.c.Following(ctx))}
 	if err := p.entry(&reported.Proposal); err != nil {
 		return nil, err
 	}
@@ -114,7 +119,7 @@ func (c *Client) proposal(ctx context.Context, index uint64) (*wire.ProposalPage
 	}
 	// The withdrawing proposal has a higher index, so the recursion ends.
 	if w := reported.Withdrawal; reported.Status.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil {
-		by, err := c.proposal(ctx, w.LogIndex)
+		by, err := gov.proposal(ctx, w.LogIndex)
 		if err == nil && by.Status.State != ledger.ProposalInForce.String() {
 			err = untrusted("withdrawn by the proposal of entry %d, which is %s", w.LogIndex, by.Status.State)
 		}
@@ -196,11 +201,11 @@ func withdraws(event *wire.Proved, proposal uint64) bool {
 
 // Event fetches the entry at a log index, verifies its receipt and decodes it.
 func (c *Client) Event(ctx context.Context, index uint64) (wire.Event, error) {
-	return withFailover(c, func() (wire.Event, error) { return c.event(ctx, index) })
+	return withFailover(c, func() (wire.Event, error) { return fetchEvent(ctx, c, index) })
 }
 
-// event is like Event, but does not retry with other nodes if verification fails.
-func (c *Client) event(ctx context.Context, index uint64) (wire.Event, error) {
+// fetchEvent is like Event, but does not retry with other nodes if verification fails.
+func fetchEvent(ctx context.Context, c *Client, index uint64) (wire.Event, error) {
 	receipt, err := c.Receipt(ctx, index)
 	if err != nil {
 		return wire.Event{}, err
@@ -208,29 +213,7 @@ func (c *Client) event(ctx context.Context, index uint64) (wire.Event, error) {
 	return eventOf(c.Following(ctx), receipt, index)
 }
 
-// Members returns the current member set and the channel's record. It verifies that the set descends from the trust
-// policy's set. It does not verify the rest of the record, or that no newer set exists; [Client.CurrentMembers]
-// verifies the latter.
-func (c *Client) Members(ctx context.Context) (*ledger.MemberSet, *record.Channel, error) {
-	var trust *verify.Trust
-	ch, err := withFailover(c, func() (*record.Channel, error) {
-		ch, err := c.channelRecord(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if trust, err = c.followMembers(ctx); err != nil {
-			return nil, err
-		}
-		ch.MemberSet = ledger.Encode(trust.Members())
-		return ch, nil
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	return trust.Members(), ch, nil
-}
-
-func (c *Client) channelRecord(ctx context.Context) (*record.Channel, error) {
+func fetchChannelRecord(ctx context.Context, c *Client) (*record.Channel, error) {
 	for rec, err := range c.Records(ctx, record.KindChannel, nil, nil) {
 		if err != nil {
 			return nil, err

@@ -70,7 +70,7 @@ func TestMembersChangeBetweenRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := k.FollowMembers(t.Context()); err != nil || k.Trust().Members().Number != 3 {
+	if err := k.Members().Follow(t.Context()); err != nil || k.Trust().Members().Number != 3 {
 		t.Errorf("%v", err)
 	}
 }
@@ -87,10 +87,10 @@ func TestWithdrawnMemberSetIsSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := k.FollowMembers(t.Context()); codeOf(err) != reason.MemberSetNotCurrent || k.Trust().Members() != nil {
+	if err := k.Members().Follow(t.Context()); codeOf(err) != reason.MemberSetNotCurrent || k.Trust().Members() != nil {
 		t.Errorf("%v; it trusts %+v", err, k.Trust().Members())
 	}
-	set, _, err := k.CurrentMembers(t.Context())
+	set, _, err := k.Members().Current(t.Context())
 	if err != nil || ledger.Sum(ledger.Encode(set)) != ledger.Sum(inForce[1].Document) {
 		t.Errorf("%+v, %v", set, err)
 	}
@@ -203,7 +203,7 @@ func TestHandoverEnds(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := k.FollowMembers(t.Context()); err != nil {
+			if err := k.Members().Follow(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := k.Verify(single(7)); err != nil {

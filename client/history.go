@@ -43,18 +43,18 @@ func (l *VerifiedHistory) Foreign() bool {
 // History fetches and verifies the history of the device with the given device hash. The proofs must be from a tree
 // that includes the log index at; otherwise the error has the code reason.Stale. Pass 0 to accept any tree.
 func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
-	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) { return c.history(ctx, device, at) })
+	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) { return fetchHistory(ctx, c, device, at) })
 }
 
 // HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key record (see
 // [Client.TargetOf]). It returns [ledger.ErrNotFound], unverified, if there is no such record.
 func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*VerifiedHistory, error) {
 	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) {
-		device, err := c.deviceOf(ctx, key)
+		device, err := fetchDeviceHash(ctx, c, key)
 		if err != nil {
 			return nil, err
 		}
-		l, err := c.history(ctx, device, at)
+		l, err := fetchHistory(ctx, c, device, at)
 		if err == nil && !slices.Contains(l.Keys, hex.EncodeToString(key[:])) {
 			return nil, untrusted("the reported device never had key %x", key)
 		}
@@ -62,8 +62,8 @@ func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*Ve
 	})
 }
 
-func (c *Client) history(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
-	raw, err := c.get(ctx, c.v1("/history/%x", device))
+func fetchHistory(ctx context.Context, c *Client, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
+	raw, err := c.transport.get(ctx, c.transport.v1("/history/%x", device))
 	if err != nil {
 		return nil, err
 	}
@@ -288,8 +288,8 @@ func (l *VerifiedHistory) Fresh(now time.Time, maxAge time.Duration) error {
 	return nil
 }
 
-// deviceOf returns the hash of the device that has or had a key, unverified.
-func (c *Client) deviceOf(ctx context.Context, key ledger.Hash) (ledger.Hash, error) {
+// fetchDeviceHash returns the hash of the device that has or had a key, unverified.
+func fetchDeviceHash(ctx context.Context, c *Client, key ledger.Hash) (ledger.Hash, error) {
 	k, err := keyRecord(record.ReadKey(record.GetterOf(ctx, c), key))
 	if err != nil {
 		return ledger.Hash{}, err

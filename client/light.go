@@ -14,13 +14,13 @@ import (
 )
 
 // NextNode makes the client's next request start at another node.
-func (c *Client) NextNode() { c.nextNode() }
+func (c *Client) NextNode() { c.transport.nextNode() }
 
 // AwaitSize returns when a node reports that its log has at least size entries, which is not verified. It downloads
 // none of them. Each node gets the time patience before the next one is asked too.
 func (c *Client) AwaitSize(ctx context.Context, size uint64, patience time.Duration) error {
 	body, _ := json.Marshal(wire.LogIndexes{LogIndexes: []uint64{size - 1}, MinTreeSize: size}) // It cannot fail.
-	_, err := c.ask(ctx, request{method: http.MethodPost, path: c.v1("/receipts"), contentType: "application/json", body: body, takes: patience})
+	_, err := c.transport.ask(ctx, request{method: http.MethodPost, path: c.transport.v1("/receipts"), contentType: "application/json", body: body, takes: patience})
 	return translate(err)
 }
 
@@ -28,7 +28,7 @@ func (c *Client) AwaitSize(ctx context.Context, size uint64, patience time.Durat
 // first. It verifies the list against hash, which is the epoch's QuorumRevocations.
 func (c *Client) QuorumRevocations(ctx context.Context, hash ledger.Hash) ([]uint64, error) {
 	return withFailover(c, func() (indexes []uint64, err error) {
-		channel, err := c.channelRecord(ctx)
+		channel, err := fetchChannelRecord(ctx, c)
 		if err != nil {
 			return nil, err
 		}

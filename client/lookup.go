@@ -83,7 +83,7 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 	}
 	answered, failure := false, error(nil)
 	for part := range slices.Chunk(pending, ledger.MaxOperations) {
-		if err := c.lookupPart(ctx, nodeLookup{ders: ders, names: names, fresh: fresh}, part, out); err != nil {
+		if err := lookupPart(ctx, c, nodeLookup{ders: ders, names: names, fresh: fresh}, part, out); err != nil {
 			failure = err
 		} else {
 			answered = true
@@ -97,11 +97,11 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 
 // lookupPart looks up the certificates with the given indexes, and merges the nodes' answers into out. It fails if no
 // node answers.
-func (c *Client) lookupPart(ctx context.Context, query nodeLookup, which []int, out []LookupResult) (failure error) {
+func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, out []LookupResult) (failure error) {
 	var pending atomic.Pointer[[]int]
 	pending.Store(&which)
 	answered := false
-	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
+	for a := range failover.Ask(ctx, c.transport.nodes, 0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
 		one := query
 		if one.c, err = c.only(c.cfg.Nodes[node]); err != nil {
 			return nil, err
@@ -121,7 +121,7 @@ func (c *Client) lookupPart(ctx context.Context, query nodeLookup, which []int, 
 			}
 		}
 		if len(left) == 0 {
-			c.nodes.Prefer(a.Node)
+			c.transport.nodes.Prefer(a.Node)
 			break
 		}
 		pending.Store(&left)
@@ -134,7 +134,7 @@ func (c *Client) lookupPart(ctx context.Context, query nodeLookup, which []int, 
 
 // LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.
 func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) (out []LookupResult, err error) {
-	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
+	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
 		if out, err = c.Lookup(ctx, ders, fresh); err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (a *nodeLookup) post(ctx context.Context, path string, q, answer any) error
 	if err != nil {
 		return err
 	}
-	raw, err := a.c.send(ctx, a.c.cfg.Nodes[0], request{method: http.MethodPost, path: a.c.v1("%s", path), contentType: "application/json", body: body})
+	raw, err := a.c.transport.send(ctx, a.c.cfg.Nodes[0], request{method: http.MethodPost, path: a.c.transport.v1("%s", path), contentType: "application/json", body: body})
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func (a *nodeLookup) absence(ctx context.Context, got wire.CertificateIndexes) (
 	if err := a.fresh(epoch); err != nil {
 		return nil, err
 	}
-	set, err := a.c.members(ctx, epoch)
+	set, err := a.c.Members().ofEpoch(ctx, epoch)
 	if err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	defer cancel() // abandon the requests that are still running
 	for i, node := range c.cfg.Nodes {
 		wg.Go(func() {
-			statement, err := c.settledAbsence(ctx, i, unheard)
+			statement, err := settledAbsence(ctx, c, i, unheard)
 			answers <- answer{node, statement, err}
 		})
 	}
@@ -64,7 +64,7 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 
 // settledAbsence requests an absence statement from node i. The node signs it once everything that its member has
 // cosigned is final there.
-func (c *Client) settledAbsence(ctx context.Context, i int, unheard ledger.CertificateName) (*absenceStatement, error) {
+func settledAbsence(ctx context.Context, c *Client, i int, unheard ledger.CertificateName) (*absenceStatement, error) {
 	one, err := c.only(c.cfg.Nodes[i])
 	if err != nil {
 		return nil, err
@@ -127,6 +127,7 @@ func (c *Client) withMinSize(least uint64, first []string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.memberState, out.minSize = c.memberState, least
+	out.useMembers(c.memberState)
+	out.minSize = least
 	return out, nil
 }

@@ -33,8 +33,8 @@ func (m *Membership) Policy(expires int64) *tlog.Policy {
 //
 // Membership asks all nodes, so that one node cannot hide a change, not even with the keys of former members. After the
 // first valid answer, it gives the others the time wait.
-func (c *Client) Membership(ctx context.Context, maxAge, wait time.Duration) (*Membership, error) {
-	nodes, err := c.PerNode()
+func (ms Members) Membership(ctx context.Context, maxAge, wait time.Duration) (*Membership, error) {
+	nodes, err := ms.c.PerNode()
 	if err != nil {
 		return nil, err
 	}
@@ -45,21 +45,21 @@ func (c *Client) Membership(ctx context.Context, maxAge, wait time.Duration) (*M
 	var first sync.Once
 	for i, one := range nodes {
 		wg.Go(func() {
-			if receipts[i], errs[i] = one.currentEpoch(ctx, maxAge); errs[i] == nil {
+			if receipts[i], errs[i] = one.Members().currentEpoch(ctx, maxAge); errs[i] == nil {
 				first.Do(func() { time.AfterFunc(wait, cancel) })
 			}
 		})
 	}
 	wg.Wait()
 	// The answers are verified again, because a later one may have proved a newer member set.
-	trust := c.Trust()
+	trust := ms.c.Trust()
 	var newest *Membership
 	for i, receipt := range receipts {
 		if receipt == nil {
 			continue
 		}
 		var m *Membership
-		if m, errs[i] = membershipAt(trust, receipt, c.cfg.Now(), maxAge); errs[i] == nil && (newest == nil || m.after(newest)) {
+		if m, errs[i] = membershipAt(trust, receipt, ms.c.cfg.Now(), maxAge); errs[i] == nil && (newest == nil || m.after(newest)) {
 			newest = m
 		}
 	}
@@ -82,19 +82,19 @@ const (
 
 // currentEpoch follows the member sets and fetches the receipt of the newest epoch. It returns the receipt even if that
 // does not show the members to be current.
-func (c *Client) currentEpoch(ctx context.Context, maxAge time.Duration) (receipt []byte, err error) {
-	if err := c.FollowMembers(ctx); err != nil {
+func (ms Members) currentEpoch(ctx context.Context, maxAge time.Duration) (receipt []byte, err error) {
+	if err := ms.Follow(ctx); err != nil {
 		return nil, err
 	}
 	for attempt := 1; ; attempt++ {
-		if receipt, err = c.get(ctx, c.v1("/epoch")); err != nil {
+		if receipt, err = ms.c.transport.get(ctx, ms.c.transport.v1("/epoch")); err != nil {
 			return nil, err
 		}
-		_, err = membershipAt(c.Trust(), receipt, c.cfg.Now(), maxAge)
+		_, err = membershipAt(ms.c.Trust(), receipt, ms.c.cfg.Now(), maxAge)
 		if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature || attempt == settleAttempts {
 			return receipt, err
 		}
-		if _, invalid := verify.LastEpoch(c, receipt); invalid != nil { // The earlier quorum has not cosigned it either.
+		if _, invalid := verify.LastEpoch(ms.c, receipt); invalid != nil { // The earlier quorum has not cosigned it either.
 			return receipt, err
 		}
 		select {
@@ -151,13 +151,13 @@ func (c *Client) SetPolicy(p *tlog.Policy) error {
 }
 
 // PolicyWithFingerprint builds the trust policy that has the given fingerprint from the member sets that the nodes
-// report. The client needs no policy of its own. The result has no expiry; renew it with [Client.Membership] before
+// report. The client needs no policy of its own. The result has no expiry; renew it with [Members.Membership] before
 // storing it.
 //
 // If there is no match, the error has the code reason.MemberSetUnknown.
-func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.Hash) (*tlog.Policy, error) {
-	return withFailover(c, func() (*tlog.Policy, error) {
-		links, err := c.memberLinks(ctx, nil)
+func (ms Members) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.Hash) (*tlog.Policy, error) {
+	return withFailover(ms.c, func() (*tlog.Policy, error) {
+		links, err := ms.links(ctx, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -173,6 +173,6 @@ func (c *Client) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.H
 			}
 		}
 		return nil, reason.New(reason.MemberSetUnknown, "the nodes report no members of channel %s with the fingerprint %x; ask for the current one",
-			c.cfg.Channel, fingerprint)
+			ms.c.cfg.Channel, fingerprint)
 	})
 }

@@ -6,23 +6,15 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/verify"
 )
-
-// askForProofs makes a request ask for the kind of proofs that the trust policy accepts.
-func (c *Client) askForProofs(r *http.Request) {
-	if t := c.Trust(); t != nil && t.File().PostQuantum() {
-		r.Header.Set(wire.HeaderProofs, wire.ProofsPostQuantum)
-	}
-}
 
 // UsePostQuantum replaces the trust policy with the post-quantum policy of the same member set. The trust policy names
 // that set by its SHA-256, which covers the ML-DSA keys, so the result depends on no classical signature.
 func (c *Client) UsePostQuantum(ctx context.Context) error {
 	base := c.Trust()
 	own, err := withFailover(c, func() (*verify.Trust, error) {
-		links, err := c.memberLinks(ctx, beforeSetOf(base))
+		links, err := c.Members().links(ctx, beforeSetOf(base))
 		if err != nil {
 			return nil, err
 		}
@@ -37,14 +29,14 @@ func (c *Client) UsePostQuantum(ctx context.Context) error {
 }
 
 // addHandovers completes a chain for a post-quantum policy. It fetches the handover to each member set after base's.
-func (c *Client) addHandovers(ctx context.Context, base *verify.Trust, way *ledger.MemberChain) error {
+func (ms Members) addHandovers(ctx context.Context, base *verify.Trust, way *ledger.MemberChain) error {
 	signed, err := base.FollowValidated(way.Links) // first, so that a node cannot cause requests for sets that it made up
 	if err != nil {
 		return err
 	}
 	proofs := ledger.PostQuantumProofs{}
 	for number := base.File().Set.Number + 1; number <= signed.Members().Number; number++ {
-		receipt, err := c.ask(ctx, request{method: http.MethodGet, path: c.v1("/handovers/%d", number),
+		receipt, err := ms.c.transport.ask(ctx, request{method: http.MethodGet, path: ms.c.transport.v1("/handovers/%d", number),
 			check: func(raw []byte) error { _, err := tlog.ParseProof(raw); return err }})
 		if err != nil {
 			return translate(err)

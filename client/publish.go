@@ -123,7 +123,7 @@ const retryPause = 500 * time.Millisecond
 
 // submit sends a transaction, and resends the same bytes while the nodes are busy. The result is unverified.
 func (c *Client) submit(ctx context.Context, raw []byte, id ledger.Hash) (res ledger.Result, err error) {
-	err = c.retryBusy(ctx, c.cfg.Wait, func() error {
+	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
 		res, err = c.Submit(ctx, raw)
 		if err == nil && res.ID != id {
 			return untrusted("the result is for a different transaction, %x", res.ID)
@@ -140,7 +140,7 @@ func (w retriesExhausted) Unwrap() error { return w.error }
 
 // retryBusy calls send, and retries while the nodes are busy or the result is pending, until wait has passed or ctx
 // ends.
-func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() error) error {
+func (t *transport) retryBusy(ctx context.Context, wait time.Duration, send func() error) error {
 	enough := time.After(wait)
 	for {
 		err := send()
@@ -153,7 +153,7 @@ func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() 
 		case <-enough:
 			return retriesExhausted{err}
 		case <-time.After(retryPause):
-			c.nextNode() // a dishonest node could report "pending" forever
+			t.nextNode() // a dishonest node could report "pending" forever
 		}
 	}
 }
@@ -161,7 +161,7 @@ func (c *Client) retryBusy(ctx context.Context, wait time.Duration, send func() 
 // Retry calls ask, and retries for up to Config.Wait while the nodes are busy or the result is pending. Each retry
 // starts with the next node.
 func (c *Client) Retry(ctx context.Context, ask func() error) error {
-	return c.retryBusy(ctx, c.cfg.Wait, ask)
+	return c.transport.retryBusy(ctx, c.cfg.Wait, ask)
 }
 
 // awaitPublished is like Insist for an entry that is known to exist. It also retries after "not found", which means
@@ -276,7 +276,7 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 func (p *Publisher) findEarlier(ctx context.Context, out []Outcome) (lost, err error) {
 	lost = markPublished(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool { return c == reason.AlreadyPublished })
 	// Absence needs no confirmation here, so the node that answered last is enough.
-	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.nodes.First()])
+	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.transport.nodes.First()])
 	if err == nil {
 		err = markPublished(ctx, out, one.LookupAgain, unrelatedToCertificate)
 	}
@@ -416,7 +416,7 @@ func (c *Client) Change(ctx context.Context, changes []StatusChange, now time.Ti
 		indexes, newest = append(indexes, changes[i].Of), max(newest, v.LogIndex)
 	}
 	var statuses map[uint64]*VerifiedStatus
-	err = c.retryBusy(ctx, c.cfg.Wait, func() (err error) {
+	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() (err error) {
 		statuses, err = c.VerifiedStatuses(ctx, indexes, newest)
 		return err
 	})

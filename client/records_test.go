@@ -45,7 +45,7 @@ func TestEndlessRecords(t *testing.T) {
 	cl.SetMaxListing(1 << 20)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if found, err := cl.Authorities(ctx); len(found) > 0 || err != nil {
+	if found, err := cl.Registry().Authorities(ctx); len(found) > 0 || err != nil {
 		t.Errorf("%d CAs, %v", len(found), err)
 	}
 	if cl, err = client.New(client.Config{Nodes: []string{endlessNode(t)}}); err != nil {

@@ -53,17 +53,17 @@ type Authority struct {
 
 // Organisations lists the registered organisations, and verifies their registrations and bulk revocations. It cannot
 // verify that the list is complete.
-func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
-	return withFailover(c, func() ([]Organisation, error) {
+func (reg Registry) Organisations(ctx context.Context) ([]Organisation, error) {
+	return withFailover(reg.c, func() ([]Organisation, error) {
 		var out []Organisation
-		if err := walk(ctx, c, record.KindOrg, func(id ledger.OrgID, r record.Org) { out = append(out, Organisation{ID: id, Org: r}) }); err != nil {
+		if err := walk(ctx, reg.c, record.KindOrg, func(id ledger.OrgID, r record.Org) { out = append(out, Organisation{ID: id, Org: r}) }); err != nil {
 			return nil, err
 		}
 		p := proofs{}
 		for _, o := range out {
 			p.want(o.LogIndex, o.Decision, o.BulkRevocations)
 		}
-		if err := p.fetch(ctx, c); err != nil {
+		if err := p.fetch(ctx, reg.c); err != nil {
 			return nil, err
 		}
 		for i := range out {
@@ -85,10 +85,10 @@ func (c *Client) Organisations(ctx context.Context) ([]Organisation, error) {
 
 // Namespaces lists the registered namespaces, including ended ones, and verifies their registrations. It cannot verify
 // that the list is complete.
-func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
-	return withFailover(c, func() ([]Namespace, error) {
+func (reg Registry) Namespaces(ctx context.Context) ([]Namespace, error) {
+	return withFailover(reg.c, func() ([]Namespace, error) {
 		var out []Namespace
-		if err := walk(ctx, c, record.KindNamespace, func(id ledger.OrgID, r record.GrantedNamespace) {
+		if err := walk(ctx, reg.c, record.KindNamespace, func(id ledger.OrgID, r record.GrantedNamespace) {
 			out = append(out, Namespace{ID: id, GrantedNamespace: r})
 		}); err != nil {
 			return nil, err
@@ -97,7 +97,7 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 		for _, n := range out {
 			p.want(n.LogIndex, n.Decision, nil)
 		}
-		if err := p.fetch(ctx, c); err != nil {
+		if err := p.fetch(ctx, reg.c); err != nil {
 			return nil, err
 		}
 		for i := range out {
@@ -116,10 +116,10 @@ func (c *Client) Namespaces(ctx context.Context) ([]Namespace, error) {
 
 // LineKeys lists the registered line keys, and verifies their registrations and bulk revocations. It cannot verify that
 // the list is complete.
-func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
-	return withFailover(c, func() ([]LineKey, error) {
+func (reg Registry) LineKeys(ctx context.Context) ([]LineKey, error) {
+	return withFailover(reg.c, func() ([]LineKey, error) {
 		var out []LineKey
-		if err := walk(ctx, c, record.KindRegistry, func(id ledger.Hash, r record.RegisteredKey) {
+		if err := walk(ctx, reg.c, record.KindRegistry, func(id ledger.Hash, r record.RegisteredKey) {
 			if r.Role == record.KeyRoleLine {
 				out = append(out, LineKey{id, r})
 			}
@@ -130,7 +130,7 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 		for _, k := range out {
 			p.want(k.LogIndex, k.Decision, k.BulkRevocations)
 		}
-		if err := p.fetch(ctx, c); err != nil {
+		if err := p.fetch(ctx, reg.c); err != nil {
 			return nil, err
 		}
 		for _, k := range out {
@@ -150,23 +150,23 @@ func (c *Client) LineKeys(ctx context.Context) ([]LineKey, error) {
 
 // Authorities lists the registered CA certificates, and verifies each one's latest registration and its bulk
 // revocations. It cannot verify that the list is complete.
-func (c *Client) Authorities(ctx context.Context) ([]Authority, error) {
-	return withFailover(c, func() ([]Authority, error) {
+func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
+	return withFailover(reg.c, func() ([]Authority, error) {
 		var out []Authority
-		if err := walk(ctx, c, record.KindCA, func(id ledger.Hash, r record.CA) { out = append(out, Authority{ID: id, CA: r}) }); err != nil {
+		if err := walk(ctx, reg.c, record.KindCA, func(id ledger.Hash, r record.CA) { out = append(out, Authority{ID: id, CA: r}) }); err != nil {
 			return nil, err
 		}
 		p := proofs{}
 		for i := range out {
 			a := &out[i]
-			if found, err := record.GetterOf(ctx, c).Into(record.KindRegistry, a.Key[:], &a.Registered); err != nil {
+			if found, err := record.GetterOf(ctx, reg.c).Into(record.KindRegistry, a.Key[:], &a.Registered); err != nil {
 				return nil, err
 			} else if !found {
 				return nil, untrusted("the key of CA %x has no record", a.ID)
 			}
 			p.want(a.LogIndex, 0, a.Registered.BulkRevocations)
 		}
-		if err := p.fetch(ctx, c); err != nil {
+		if err := p.fetch(ctx, reg.c); err != nil {
 			return nil, err
 		}
 		for _, a := range out {
@@ -238,7 +238,7 @@ func (p proofs) fetchPart(ctx context.Context, c *Client, trust tlog.NoteVerifie
 	if err != nil {
 		return err
 	}
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/receipts"), "application/json", q)
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/receipts"), "application/json", q)
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(indexes) > 1 {
 		half := len(indexes) / 2
 		if err := p.fetchPart(ctx, c, trust, indexes[:half]); err != nil {

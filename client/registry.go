@@ -13,6 +13,12 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
+// Registry reads a channel's registered organisations, namespaces, keys and CAs.
+type Registry struct{ c *Client }
+
+// Registry returns the calls for organisations, namespaces, keys and CAs.
+func (c *Client) Registry() Registry { return Registry{c} }
+
 // A Registration is an organisation as it was registered, without later changes.
 type Registration struct {
 	ID ledger.OrgID
@@ -21,12 +27,12 @@ type Registration struct {
 
 // Organisation returns the verified registration of the organisation with a short name, without later changes. It
 // returns [ledger.ErrNotFound], unverified, if there is none.
-func (c *Client) Organisation(ctx context.Context, name string) (*Registration, error) {
-	return withFailover(c, func() (*Registration, error) { return c.organisation(ctx, name) })
+func (reg Registry) Organisation(ctx context.Context, name string) (*Registration, error) {
+	return withFailover(reg.c, func() (*Registration, error) { return reg.organisation(ctx, name) })
 }
 
-func (c *Client) organisation(ctx context.Context, name string) (*Registration, error) {
-	for rec, err := range c.Records(ctx, record.KindOrg, nil, nil) {
+func (reg Registry) organisation(ctx context.Context, name string) (*Registration, error) {
+	for rec, err := range reg.c.Records(ctx, record.KindOrg, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -35,15 +41,15 @@ func (c *Client) organisation(ctx context.Context, name string) (*Registration, 
 			return nil, untrusted("an organisation: %v", err)
 		}
 		if org.Name == name {
-			return c.proveOrganisation(ctx, ledger.OrgID(rec.Key), name, org.LogIndex, org.Decision)
+			return reg.proveOrganisation(ctx, ledger.OrgID(rec.Key), name, org.LogIndex, org.Decision)
 		}
 	}
 	return nil, fmt.Errorf("organisation %q: %w", name, ledger.ErrNotFound)
 }
 
-func (c *Client) proveOrganisation(ctx context.Context, id ledger.OrgID, name string,
+func (reg Registry) proveOrganisation(ctx context.Context, id ledger.OrgID, name string,
 	index, decision uint64) (*Registration, error) {
-	registered, err := c.granted(ctx, index, decision)
+	registered, err := reg.granted(ctx, index, decision)
 	if errors.Is(err, ledger.ErrNotFound) {
 		err = untrusted("entry %d, the reported registration of organisation %q, does not exist", index, name)
 	}
@@ -60,15 +66,15 @@ func (c *Client) proveOrganisation(ctx context.Context, id ledger.OrgID, name st
 
 // granted verifies and returns the operations in the entry at index. If that entry is a proposal, the vote at the
 // log index decision must have approved it.
-func (c *Client) granted(ctx context.Context, index, decision uint64) ([]wire.Operation, error) {
-	event, err := c.event(ctx, index)
+func (reg Registry) granted(ctx context.Context, index, decision uint64) ([]wire.Operation, error) {
+	event, err := fetchEvent(ctx, reg.c, index)
 	if err != nil {
 		return nil, err
 	}
 	if event.Proposal == nil {
 		return event.Operations(), nil
 	}
-	v, err := c.event(ctx, decision)
+	v, err := fetchEvent(ctx, reg.c, decision)
 	if err != nil {
 		return nil, err
 	}
@@ -78,10 +84,10 @@ func (c *Client) granted(ctx context.Context, index, decision uint64) ([]wire.Op
 	return event.Operations(), nil
 }
 
-// OrganisationOf is like [Client.Organisation], but finds the organisation by its id.
-func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Registration, error) {
-	return withFailover(c, func() (*Registration, error) {
-		for rec, err := range c.Records(ctx, record.KindOrg, id[:], nil) {
+// OrganisationOf is like [Registry.Organisation], but finds the organisation by its id.
+func (reg Registry) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Registration, error) {
+	return withFailover(reg.c, func() (*Registration, error) {
+		for rec, err := range reg.c.Records(ctx, record.KindOrg, id[:], nil) {
 			if err != nil {
 				return nil, err
 			}
@@ -89,22 +95,22 @@ func (c *Client) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Registra
 			if err := ledger.Decode(rec.Value, &reported); err != nil {
 				return nil, untrusted("an organisation: %v", err)
 			}
-			return c.proveOrganisation(ctx, id, reported.Name, reported.LogIndex, reported.Decision)
+			return reg.proveOrganisation(ctx, id, reported.Name, reported.LogIndex, reported.Decision)
 		}
 		return nil, ledger.ErrNotFound
 	})
 }
 
-// RegisteredKey returns the record of the key with the given id, and checks that the public key matches the id. It
+// Key returns the record of the key with the given id, and checks that the public key matches the id. It
 // verifies the owner of an admin key or line key against the registration, and the owner of a governance key against
 // the current member set. For other keys, the role and owner are unverified. It returns [ledger.ErrNotFound] if the
 // nodes do not know the key.
-func (c *Client) RegisteredKey(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
-	return withFailover(c, func() (*record.RegisteredKey, error) { return c.registeredKey(ctx, id) })
+func (reg Registry) Key(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
+	return withFailover(reg.c, func() (*record.RegisteredKey, error) { return reg.key(ctx, id) })
 }
 
-func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
-	for rec, err := range c.Records(ctx, record.KindRegistry, id[:], nil) {
+func (reg Registry) key(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
+	for rec, err := range reg.c.Records(ctx, record.KindRegistry, id[:], nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -112,16 +118,16 @@ func (c *Client) registeredKey(ctx context.Context, id ledger.Hash) (*record.Reg
 		if err := ledger.Decode(rec.Value, &k); err != nil || ledger.Sum(k.SPKI) != id {
 			return nil, untrusted("the reported key does not have the id %x", id)
 		}
-		return &k, c.proveOwner(ctx, id, &k)
+		return &k, reg.proveOwner(ctx, id, &k)
 	}
 	return nil, ledger.ErrNotFound
 }
 
-func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *record.RegisteredKey) error {
+func (reg Registry) proveOwner(ctx context.Context, id ledger.Hash, k *record.RegisteredKey) error {
 	key, owner := hex.EncodeToString(id[:]), k.Owner.String()
 	switch k.Role {
 	case record.KeyRoleAdmin, record.KeyRoleLine:
-		registered, err := c.granted(ctx, k.LogIndex, k.Decision)
+		registered, err := reg.granted(ctx, k.LogIndex, k.Decision)
 		if err != nil {
 			return err
 		}
@@ -129,7 +135,7 @@ func (c *Client) proveOwner(ctx context.Context, id ledger.Hash, k *record.Regis
 			return untrusted("entry %d does not register key %s of organisation %s", k.LogIndex, key, owner)
 		}
 	case record.KeyRoleGovernance:
-		members, _, err := c.Members(ctx)
+		members, _, err := reg.c.Members().Latest(ctx)
 		if err != nil {
 			return err
 		}

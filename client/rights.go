@@ -10,21 +10,21 @@ import (
 
 // AllowCalls sets a service key's right to call one contract, and replaces its earlier right to that contract. The
 // admins are enough admin keys of the key's organisation.
-func (c *Client) AllowCalls(ctx context.Context, key ledger.Hash, right ledger.CallRight, admins ...ledger.Signer) error {
+func (cs Contracts) AllowCalls(ctx context.Context, key ledger.Hash, right ledger.CallRight, admins ...ledger.Signer) error {
 	if err := right.Check(); err != nil {
 		return reason.New(reason.BadBody, "%v", err)
 	}
 	if len(admins) == 0 {
 		return errNoKey
 	}
-	_, err := c.operateAll(ctx, [][]byte{ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right})}, admins...)
+	_, err := cs.operateAll(ctx, [][]byte{ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right})}, admins...)
 	return err
 }
 
 // CallRights lists what a service key may call now, ordered by contract. The result is unverified.
-func (c *Client) CallRights(ctx context.Context, key ledger.Hash) ([]ledger.CallRight, error) {
-	return withFailover(c, func() (rights []ledger.CallRight, _ error) {
-		for rec, err := range c.Records(ctx, record.KindCallRight, key[:], nil) {
+func (cs Contracts) CallRights(ctx context.Context, key ledger.Hash) ([]ledger.CallRight, error) {
+	return withFailover(cs.c, func() (rights []ledger.CallRight, _ error) {
+		for rec, err := range cs.c.Records(ctx, record.KindCallRight, key[:], nil) {
 			if err != nil {
 				return nil, err
 			}
@@ -46,14 +46,14 @@ func (c *Client) CallRights(ctx context.Context, key ledger.Hash) ([]ledger.Call
 
 // Appointments lists the roles in a contract that have not been withdrawn, ordered by key. If key is not nil, it lists
 // only that key's. The result is unverified.
-func (c *Client) Appointments(ctx context.Context, name string, key *ledger.Hash) ([]ledger.Appoint, error) {
+func (cs Contracts) Appointments(ctx context.Context, name string, key *ledger.Hash) ([]ledger.Appoint, error) {
 	prefix := record.ContractKey(name, nil)
 	start := len(prefix)
 	if key != nil {
 		prefix = append(prefix, key[:]...)
 	}
-	return withFailover(c, func() (all []ledger.Appoint, _ error) {
-		for rec, err := range c.Records(ctx, record.KindRoles, prefix, nil) {
+	return withFailover(cs.c, func() (all []ledger.Appoint, _ error) {
+		for rec, err := range cs.c.Records(ctx, record.KindRoles, prefix, nil) {
 			if err != nil {
 				return nil, err
 			}

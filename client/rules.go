@@ -20,12 +20,12 @@ type RuleText struct {
 
 // Rules returns all versions of the admission rules for the given scopes, or for every scope if none is given. The
 // versions of a scope are ordered newest first. A version with an empty text removed the rule.
-func (c *Client) Rules(ctx context.Context, scopes ...ledger.RuleScope) ([]RuleText, error) {
-	return withFailover(c, func() ([]RuleText, error) { return c.rules(ctx, scopes) })
+func (gov Governance) Rules(ctx context.Context, scopes ...ledger.RuleScope) ([]RuleText, error) {
+	return withFailover(gov.c, func() ([]RuleText, error) { return gov.rules(ctx, scopes) })
 }
 
-func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []RuleText, err error) {
-	for rec, err := range c.Records(ctx, record.KindRule, nil, nil) {
+func (gov Governance) rules(ctx context.Context, scopes []ledger.RuleScope) (out []RuleText, err error) {
+	for rec, err := range gov.c.Records(ctx, record.KindRule, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -39,7 +39,7 @@ func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []Ru
 		if err := ledger.Decode(rec.Value, &r.Rule); err != nil {
 			return nil, untrusted("a rule: %v", err)
 		}
-		if err := c.approved(ctx, r); err != nil {
+		if err := gov.approved(ctx, r); err != nil {
 			return nil, err
 		}
 		out = append(out, r)
@@ -48,8 +48,8 @@ func (c *Client) rules(ctx context.Context, scopes []ledger.RuleScope) (out []Ru
 }
 
 // approved verifies that the members approved a rule's text for its scope.
-func (c *Client) approved(ctx context.Context, r RuleText) error {
-	registered, err := c.granted(ctx, r.LogIndex, r.Decision)
+func (gov Governance) approved(ctx context.Context, r RuleText) error {
+	registered, err := gov.c.Registry().granted(ctx, r.LogIndex, r.Decision)
 	if err != nil {
 		return err
 	}
@@ -74,36 +74,36 @@ type EndorserRegistration struct {
 
 // EndorsingKey returns the registrations that apply to a line key's publications. It returns [ledger.ErrNotFound] if no
 // line key has this id.
-func (c *Client) EndorsingKey(ctx context.Context, key ledger.Hash) (*EndorserRegistration, error) {
+func (reg Registry) EndorsingKey(ctx context.Context, key ledger.Hash) (*EndorserRegistration, error) {
 	var k record.RegisteredKey
-	if err := c.record(ctx, record.KindRegistry, key[:], &k); err != nil {
+	if err := reg.record(ctx, record.KindRegistry, key[:], &k); err != nil {
 		return nil, err
 	}
 	if k.Line == nil {
 		return nil, fmt.Errorf("line key %x: %w", key, ledger.ErrNotFound)
 	}
-	return c.addRegistrations(ctx, &EndorserRegistration{Key: key, Line: k.Line})
+	return reg.addRegistrations(ctx, &EndorserRegistration{Key: key, Line: k.Line})
 }
 
 // EndorsingCA returns the registrations that apply to a CA's publications. The id is the SHA-256 of the CA certificate.
 // It returns [ledger.ErrNotFound] if no node reports the CA as registered.
-func (c *Client) EndorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
-	return withFailover(c, func() (*EndorserRegistration, error) { return c.endorsingCA(ctx, id) })
+func (reg Registry) EndorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
+	return withFailover(reg.c, func() (*EndorserRegistration, error) { return reg.endorsingCA(ctx, id) })
 }
 
-func (c *Client) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
+func (reg Registry) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserRegistration, error) {
 	var ca record.CA
-	if err := c.record(ctx, record.KindCA, id[:], &ca); err != nil {
+	if err := reg.record(ctx, record.KindCA, id[:], &ca); err != nil {
 		return nil, err
 	}
-	return c.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
+	return reg.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
 }
 
 // EndorsingAdmins returns the registrations that apply to a rekey endorsed by an organisation's admins. They include
 // all the organisation's namespaces.
-func (c *Client) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*EndorserRegistration, error) {
+func (reg Registry) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*EndorserRegistration, error) {
 	v := &EndorserRegistration{Line: &ledger.LineKey{Owner: owner}}
-	for rec, err := range c.Records(ctx, record.KindNamespace, nil, nil) {
+	for rec, err := range reg.c.Records(ctx, record.KindNamespace, nil, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -115,18 +115,18 @@ func (c *Client) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*Endo
 			v.Line.Namespaces = append(v.Line.Namespaces, ledger.OrgID(rec.Key))
 		}
 	}
-	return c.addRegistrations(ctx, v)
+	return reg.addRegistrations(ctx, v)
 }
 
 // addRegistrations adds the records of the endorser's organisation and namespaces to v.
-func (c *Client) addRegistrations(ctx context.Context, v *EndorserRegistration) (*EndorserRegistration, error) {
+func (reg Registry) addRegistrations(ctx context.Context, v *EndorserRegistration) (*EndorserRegistration, error) {
 	v.Organisation, v.Namespaces = new(record.Org), map[ledger.OrgID]*record.GrantedNamespace{}
-	if err := c.record(ctx, record.KindOrg, v.Line.Owner[:], v.Organisation); err != nil {
+	if err := reg.record(ctx, record.KindOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err
 	}
 	for _, id := range v.Line.Namespaces {
 		ns := new(record.GrantedNamespace)
-		if err := c.record(ctx, record.KindNamespace, id[:], ns); err != nil {
+		if err := reg.record(ctx, record.KindNamespace, id[:], ns); err != nil {
 			return nil, err
 		}
 		v.Namespaces[id] = ns
@@ -135,8 +135,8 @@ func (c *Client) addRegistrations(ctx context.Context, v *EndorserRegistration) 
 }
 
 // record decodes one unverified state record into v.
-func (c *Client) record(ctx context.Context, kind record.Kind, key []byte, v any) error {
-	for rec, err := range c.Records(ctx, kind, key, nil) {
+func (reg Registry) record(ctx context.Context, kind record.Kind, key []byte, v any) error {
+	for rec, err := range reg.c.Records(ctx, kind, key, nil) {
 		if err != nil {
 			return err
 		}

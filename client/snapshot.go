@@ -26,7 +26,7 @@ const snapshotTime = 10 * time.Minute
 // verified with the trust policy alone.
 func (c *Client) Snapshot(ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
 	err = c.Retry(ctx, func() error {
-		s, err = c.snapshot(ctx, previous, check)
+		s, err = fetchSnapshot(ctx, c, previous, check)
 		return err
 	})
 	return s, err
@@ -38,28 +38,28 @@ type snapshotBody struct {
 	update bool
 }
 
-func (c *Client) snapshot(ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error) (*verify.Snapshot, error) {
+func fetchSnapshot(ctx context.Context, c *Client, previous *verify.Snapshot, check func(*verify.Snapshot) error) (*verify.Snapshot, error) {
 	open := func(ctx context.Context, node int) (snapshotBody, error) {
 		if previous != nil {
-			body, err := c.openSnapshot(ctx, c.cfg.Nodes[node]+c.v1("/snapshot/%d", previous.Size))
+			body, err := c.transport.openSnapshot(ctx, c.cfg.Nodes[node]+c.transport.v1("/snapshot/%d", previous.Size))
 			if code, _ := reason.CodeOf(err); code != reason.NotFound {
 				return snapshotBody{body, true}, err
 			}
 		}
-		body, err := c.openSnapshot(ctx, c.cfg.Nodes[node]+c.v1("/snapshot"))
+		body, err := c.transport.openSnapshot(ctx, c.cfg.Nodes[node]+c.transport.v1("/snapshot"))
 		return snapshotBody{body, false}, err
 	}
 	var failure error
-	for a := range failover.Ask(ctx, c.nodes, c.prepare(ctx, failover.Long), open) {
+	for a := range failover.Ask(ctx, c.transport.nodes, c.transport.prepare(ctx, failover.Long), open) {
 		var s *verify.Snapshot
 		if a.Err == nil {
-			s, a.Err = c.readSnapshot(ctx, a.Node, a.Value, previous)
+			s, a.Err = readSnapshot(ctx, c, a.Node, a.Value, previous)
 		}
 		if a.Err == nil && check != nil {
 			a.Err = check(s)
 		}
 		if a.Err == nil {
-			c.nodes.Prefer(a.Node)
+			c.transport.nodes.Prefer(a.Node)
 			return s, nil
 		}
 		failure = moreInformative(failure, a.Err)
@@ -67,13 +67,13 @@ func (c *Client) snapshot(ctx context.Context, previous *verify.Snapshot, check 
 	return nil, translate(orNoNode(failure))
 }
 
-func (c *Client) openSnapshot(ctx context.Context, url string) (io.ReadCloser, error) {
+func (t *transport) openSnapshot(ctx context.Context, url string) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	c.askForProofs(req)
-	patient := *c.cfg.HTTP
+	t.askForProofs(req)
+	patient := *t.cfg.HTTP
 	patient.Timeout = snapshotTime
 	resp, err := patient.Do(req)
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *Client) openSnapshot(ctx context.Context, url string) (io.ReadCloser, e
 }
 
 // readSnapshot verifies one node's answer, and closes it.
-func (c *Client) readSnapshot(ctx context.Context, node int, body snapshotBody, previous *verify.Snapshot) (*verify.Snapshot, error) {
+func readSnapshot(ctx context.Context, c *Client, node int, body snapshotBody, previous *verify.Snapshot) (*verify.Snapshot, error) {
 	defer body.Close()
 	one, err := c.only(c.cfg.Nodes[node]) // fetch member sets from the same node, so that a dishonest node affects no other
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *Client) readSnapshot(ctx context.Context, node int, body snapshotBody, 
 	if len(c.cfg.Nodes) > 1 {
 		in = &pacedReader{body, failover.Long}
 	}
-	if in, err = one.portable(ctx, in); err != nil {
+	if in, err = portableSnapshot(ctx, one, in); err != nil {
 		return nil, err
 	}
 	read := verify.ReadSnapshot
@@ -132,8 +132,8 @@ func (r *pacedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// portable verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that receipt.
-func (c *Client) portable(ctx context.Context, snapshot io.Reader) (io.Reader, error) {
+// portableSnapshot verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that receipt.
+func portableSnapshot(ctx context.Context, c *Client, snapshot io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(snapshot)
 	receipt, err := verify.SnapshotReceipt(in)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/verify"
 )
 
-func (c *Client) channel(ctx context.Context) (ledger.Hash, error) {
+func fetchChannelID(ctx context.Context, c *Client) (ledger.Hash, error) {
 	raw, err := c.Receipt(ctx, 0)
 	if err != nil {
 		return ledger.Hash{}, err
@@ -45,7 +45,7 @@ type Found struct {
 	Receipt []byte
 }
 
-func (c *Client) find(ctx context.Context, der []byte) (*Found, error) {
+func findCertificate(ctx context.Context, c *Client, der []byte) (*Found, error) {
 	cert, err := profile.Read(der)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func check(trust tlog.NoteVerifier, receipt []byte, index uint64, der []byte) (*
 	return &Found{Published: p, Receipt: receipt}, nil
 }
 
-func (c *Client) receipts(ctx context.Context, indexes []uint64, ders [][]byte) ([]*Found, error) {
+func fetchReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]byte) ([]*Found, error) {
 	if len(indexes) == 0 {
 		return nil, nil
 	}
@@ -126,14 +126,14 @@ func (c *Client) receipts(ctx context.Context, indexes []uint64, ders [][]byte) 
 	if err != nil {
 		return nil, err
 	}
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/receipts"), "application/json", q)
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/receipts"), "application/json", q)
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(indexes) > 1 { // ML-DSA makes receipts large
 		half := len(indexes) / 2
-		first, err := c.receipts(ctx, indexes[:half], ders[:half])
+		first, err := fetchReceipts(ctx, c, indexes[:half], ders[:half])
 		if err != nil {
 			return nil, err
 		}
-		rest, err := c.receipts(ctx, indexes[half:], ders[half:])
+		rest, err := fetchReceipts(ctx, c, indexes[half:], ders[half:])
 		return append(first, rest...), err
 	}
 	if err != nil {
@@ -172,7 +172,7 @@ func (c *Client) VerifiedStatusAfter(ctx context.Context, index, at uint64) (*Ve
 		all, err := c.VerifiedStatuses(ctx, []uint64{index}, at)
 		return all[index], err
 	}
-	return withFreshest(c, c.agesFrom, func() (*VerifiedStatus, error) { return c.statusAfter(ctx, index, at) })
+	return withFreshest(c, c.agesFrom, func() (*VerifiedStatus, error) { return fetchStatusAfter(ctx, c, index, at) })
 }
 
 // agesFrom returns the time from which a status's age counts. A revocation is permanent, so it never becomes stale.
@@ -183,8 +183,8 @@ func (c *Client) agesFrom(s *VerifiedStatus) time.Time {
 	return s.AsOf
 }
 
-func (c *Client) statusAfter(ctx context.Context, index, at uint64) (*VerifiedStatus, error) {
-	proof, err := c.get(ctx, c.v1("/status/%d", index))
+func fetchStatusAfter(ctx context.Context, c *Client, index, at uint64) (*VerifiedStatus, error) {
+	proof, err := c.transport.get(ctx, c.transport.v1("/status/%d", index))
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +220,7 @@ func (c *Client) VerifiedStatuses(ctx context.Context, indexes []uint64, at uint
 			return oldest
 		}, func() (map[uint64]*VerifiedStatus, error) {
 			some := make(map[uint64]*VerifiedStatus, len(part))
-			return some, c.fetchStatuses(ctx, part, at, some)
+			return some, fetchStatuses(ctx, c, part, at, some)
 		})
 		if err != nil {
 			return nil, err
@@ -232,18 +232,18 @@ func (c *Client) VerifiedStatuses(ctx context.Context, indexes []uint64, at uint
 
 // fetchStatuses fetches and verifies statuses into out. It splits the request if the response would be too large, which
 // can happen when many proofs include a cause.
-func (c *Client) fetchStatuses(ctx context.Context, indexes []uint64, at uint64, out map[uint64]*VerifiedStatus) error {
+func fetchStatuses(ctx context.Context, c *Client, indexes []uint64, at uint64, out map[uint64]*VerifiedStatus) error {
 	q, err := json.Marshal(wire.LogIndexes{LogIndexes: indexes, MinTreeSize: c.minSize}) // a node that is behind waits
 	if err != nil {
 		return err
 	}
-	raw, err := c.do(ctx, http.MethodPost, c.v1("/status"), "application/json", q)
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/status"), "application/json", q)
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(indexes) > 1 {
 		half := len(indexes) / 2
-		if err := c.fetchStatuses(ctx, indexes[:half], at, out); err != nil {
+		if err := fetchStatuses(ctx, c, indexes[:half], at, out); err != nil {
 			return err
 		}
-		return c.fetchStatuses(ctx, indexes[half:], at, out)
+		return fetchStatuses(ctx, c, indexes[half:], at, out)
 	}
 	if err != nil {
 		return translate(err)

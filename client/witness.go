@@ -41,11 +41,11 @@ func (ws Witnesses) Enough() bool {
 
 // Responder returns the member whose OCSP responder key has the given DER SubjectPublicKeyInfo, or the zero Witness.
 func (c *Client) Responder(ctx context.Context, spki []byte) Witness {
-	return c.witness(ctx, func(m *ledger.Member) bool { return bytes.Equal(m.Keys[ledger.KeyResponder], spki) })
+	return findWitness(ctx, c, func(m *ledger.Member) bool { return bytes.Equal(m.Keys[ledger.KeyResponder], spki) })
 }
 
-// witness returns the member for which signed is true. If no known member fits, it looks for a newer member set.
-func (c *Client) witness(ctx context.Context, signed func(*ledger.Member) bool) Witness {
+// findWitness returns the member for which signed is true. If no known member fits, it looks for a newer member set.
+func findWitness(ctx context.Context, c *Client, signed func(*ledger.Member) bool) Witness {
 	in := func(set *ledger.MemberSet) Witness {
 		for i := 0; set != nil && i < len(set.Members); i++ {
 			if m := &set.Members[i]; signed(m) {
@@ -57,7 +57,7 @@ func (c *Client) witness(ctx context.Context, signed func(*ledger.Member) bool) 
 	if w := in(c.Trust().Members()); w.Member != "" {
 		return w
 	}
-	trust, err := c.followMembers(ctx)
+	trust, err := c.Members().follow(ctx)
 	if err != nil {
 		return Witness{}
 	}
@@ -71,7 +71,7 @@ type Attested struct {
 	NotFound bool   // every answer said that there is no such thing
 }
 
-// Attest calls ask, and has the node sign its answers to [Client.Devices] and [Client.Get] under the given context. The
+// Attest calls ask, and has the node sign its answers to [Client.Devices] and [Contracts.Get] under the given context. The
 // result is zero unless one member has signed all of them. c should have one node; see [Client.Each].
 func (c *Client) Attest(ctx context.Context, ask func(context.Context)) Attested {
 	log := new(exchangeLog)
@@ -86,7 +86,7 @@ func (c *Client) Attest(ctx context.Context, ask func(context.Context)) Attested
 		out.Size, out.NotFound = min(out.Size, x.attestation.Size), out.NotFound && x.Status == http.StatusNotFound
 	}
 	if len(log.all) > 0 {
-		out.Witness = c.witness(ctx, func(m *ledger.Member) bool {
+		out.Witness = findWitness(ctx, c, func(m *ledger.Member) bool {
 			return !slices.ContainsFunc(log.all, func(x attestedExchange) bool { return !x.signedBy(m) })
 		})
 	}

@@ -124,7 +124,7 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 	paste(policy)
 	c.open(w.node + device)
 	expect("a remembered policy", "Publication verified", "Your own file", fingerprint)
-	set, _, err := w.Client.Members(c.t.Context())
+	set, _, err := w.Client.Members().Latest(c.t.Context())
 	other := testkit.Must(set, err).Policy(0)
 	for i := range other.Witnesses {
 		other.Witnesses[i].Key.Public = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)}, 32)).Public().(ed25519.PublicKey)

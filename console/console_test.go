@@ -124,7 +124,7 @@ func TestPages(t *testing.T) {
 	admin := devnettest.NewKey(t)
 	registration := w.propose("Admit new-cells", ledger.OpOrganisation, ledger.Organisation{Name: "new-cells", LegalName: "New Cells", Roles: ledger.RoleVendor,
 		AdminKeys: [][]byte{testkit.Must(ca.SPKI(admin.Public()))}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 5, QuotaTotal: 50}, 0)
-	set, _, err := w.Client.Members(t.Context())
+	set, _, err := w.Client.Members().Latest(t.Context())
 	next := testkit.Must(set, err).Successor()
 	next.Members[0].Keys[ledger.KeyTLS] = testkit.Must(ca.SPKI(admin.Public()))
 	document, governor := ledger.Encode(next), w.Governors(t)[0]
@@ -196,7 +196,7 @@ func testSearch(t *testing.T, w *world, s story) {
 		return strings.ReplaceAll(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), "\n", "")
 	}
 	d, device := w.devices["ACME-0002"], w.devicePath("ACME-0002")
-	set, _, err := w.Client.Members(t.Context())
+	set, _, err := w.Client.Members().Latest(t.Context())
 	prefix := "did:quorate:" + testkit.Must(set, err).Consortium
 	for _, c := range []struct{ query, path, want string }{
 		{" acme-0002 ", device, "ACME-0002"},

@@ -54,7 +54,7 @@ func (w *world) do(op ledger.Op, args any, signers ...ledger.Signer) uint64 {
 func (w *world) admins(org string) []ledger.Signer { return w.AdminKeys(w.t, org) }
 
 func (w *world) orgID(name string) ledger.OrgID {
-	return testkit.Must(w.Client.Organisation(w.t.Context(), name)).ID
+	return testkit.Must(w.Client.Registry().Organisation(w.t.Context(), name)).ID
 }
 
 func selfIssue(key crypto.Signer, serial string, expires time.Time) []byte {

@@ -292,7 +292,7 @@ func testVendorJoinsLater(f *fixture) {
 	admins := f.net.Admins(f.t, "acme-cells")
 	line, _, err := input.ReadSigner(filepath.Join(f.net.Dir, "orgs", "acme-cells", "line.key"))
 	testkit.Check(f.t, err)
-	registered, err := f.net.Client.RegisteredKey(ctx, line.KeyID())
+	registered, err := f.net.Client.Registry().Key(ctx, line.KeyID())
 	testkit.Check(f.t, err)
 	signer, _, err := input.SignerOf(root.key, nil)
 	testkit.Check(f.t, err)

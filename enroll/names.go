@@ -68,7 +68,7 @@ func (s *Service) zones(ctx context.Context) ([][]string, error) {
 }
 
 func (s *Service) readZones(ctx context.Context, source *client.Client) ([]string, error) {
-	authorities, err := source.Authorities(ctx)
+	authorities, err := source.Registry().Authorities(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (s *Service) readZones(ctx context.Context, source *client.Client) ([]strin
 	if i < 0 {
 		return nil, errors.New("the issuing CA is not registered; run quorate org ca register")
 	}
-	all, err := source.Namespaces(ctx)
+	all, err := source.Registry().Namespaces(ctx)
 	if err != nil {
 		return nil, err
 	}

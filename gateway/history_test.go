@@ -42,7 +42,7 @@ func newHistoryOf(t *testing.T, members int) *history {
 }
 
 func (h *history) id(org string) ledger.OrgID {
-	id, _, err := h.Client.KeyOwner(h.t.Context(), h.Admins(h.t, org)[0].KeyID())
+	id, _, err := h.Client.Registry().KeyOwner(h.t.Context(), h.Admins(h.t, org)[0].KeyID())
 	testkit.Check(h.t, err)
 	return id
 }

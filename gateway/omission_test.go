@@ -79,7 +79,7 @@ func (d *heldDevice) without(i int) []byte {
 
 // otherLine registers a second line key of the vendor.
 func (h *history) otherLine() ledger.Signer {
-	key, line := devnettest.NewKey(h.t), *testkit.Must(h.Client.RegisteredKey(h.t.Context(), h.line.KeyID())).Line
+	key, line := devnettest.NewKey(h.t), *testkit.Must(h.Client.Registry().Key(h.t.Context(), h.line.KeyID())).Line
 	line.Owner, line.SPKI, line.Alg = h.id("acme-cells"), testkit.Must(ca.SPKI(key.Public())), signerOf(key).Alg()
 	line.Possession = testkit.Must(signerOf(key).SignCOSE(ledger.PossessionMessage(line.Owner, line.SPKI)))
 	h.Operate(h.t, ledger.OpLineKey, line, h.vendor...)

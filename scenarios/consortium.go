@@ -67,7 +67,7 @@ func (c *Consortium) Deploy(ctx context.Context, name, source string, parameters
 	if err != nil {
 		return err
 	}
-	if _, err := c.Client.Deploy(ctx, name, []byte(source), parameters, governors...); err != nil {
+	if _, err := c.Client.Contracts().Deploy(ctx, name, []byte(source), parameters, governors...); err != nil {
 		return err
 	}
 	for _, org := range []string{"op-one", "op-two", "acme-cells", "bolt-sensors", "regulator"} {
@@ -91,7 +91,7 @@ func (c *Consortium) allowCalls(ctx context.Context, org, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.Client.AllowCalls(ctx, service[0].KeyID(), ledger.CallRight{Contract: name}, admins...)
+	return c.Client.Contracts().AllowCalls(ctx, service[0].KeyID(), ledger.CallRight{Contract: name}, admins...)
 }
 
 // Appoint implements World.
@@ -101,7 +101,7 @@ func (c *Consortium) Appoint(ctx context.Context, org string, appointments []led
 		return err
 	}
 	for part := range slices.Chunk(appointments, ledger.MaxOperations) {
-		if err := c.Client.Appoint(ctx, part, admins...); err != nil {
+		if err := c.Client.Contracts().Appoint(ctx, part, admins...); err != nil {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (c *Consortium) NewDevices(ctx context.Context, operator string, n int) ([]
 	if err != nil {
 		return nil, err
 	}
-	to, _, err := c.Client.KeyOwner(ctx, admins[0].KeyID())
+	to, _, err := c.Client.Registry().KeyOwner(ctx, admins[0].KeyID())
 	if err != nil {
 		return nil, err
 	}

@@ -117,7 +117,7 @@ func (r *Remote) Sign(ctx context.Context, calls []Call) ([]*ledger.Call, error)
 	if err != nil {
 		return nil, err
 	}
-	_, submitter, err := r.Caller.Client.KeyOwner(ctx, r.Caller.Signer.KeyID())
+	_, submitter, err := r.Caller.Client.Registry().KeyOwner(ctx, r.Caller.Signer.KeyID())
 	if err != nil {
 		return nil, err
 	}
@@ -145,13 +145,13 @@ func (r *Remote) Sign(ctx context.Context, calls []Call) ([]*ledger.Call, error)
 // Query implements Ledger.
 func (r *Remote) Query(ctx context.Context, name, query string, arguments Args, result any) error {
 	return JoinPages(result, func(page contract.Page) (any, string, error) {
-		return r.Caller.Client.Query(ctx, name, query, arguments, page)
+		return r.Caller.Client.Contracts().Query(ctx, name, query, arguments, page)
 	})
 }
 
 // Get implements Ledger.
 func (r *Remote) Get(ctx context.Context, name, key string, result any) error {
-	v, err := r.Caller.Client.Get(ctx, name, key)
+	v, err := r.Caller.Client.Contracts().Get(ctx, name, key)
 	if err != nil {
 		return err
 	}

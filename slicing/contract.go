@@ -101,11 +101,11 @@ func checkChain(chain []*x509.Certificate) error {
 
 // checkRegistered prevents an anchor that every relying party would ignore.
 func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.Certificate) error {
-	authorities, err := o.Client.Authorities(ctx)
+	authorities, err := o.Client.Registry().Authorities(ctx)
 	if err != nil {
 		return err
 	}
-	namespaces, err := o.Client.Namespaces(ctx)
+	namespaces, err := o.Client.Registry().Namespaces(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,11 +198,11 @@ func (o *Orchestrator) Partner(ctx context.Context, terms Terms) (string, error)
 	if err != nil {
 		return "", err
 	}
-	self, _, err := o.Client.KeyOwner(ctx, ledger.Sum(spki))
+	self, _, err := o.Client.Registry().KeyOwner(ctx, ledger.Sum(spki))
 	if err != nil {
 		return "", err
 	}
-	namespaces, err := o.Client.Namespaces(ctx)
+	namespaces, err := o.Client.Registry().Namespaces(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -220,7 +220,7 @@ func (o *Orchestrator) Partner(ctx context.Context, terms Terms) (string, error)
 	if own < 0 {
 		return "", reason.New(reason.OfferInvalid, "the key's organisation owns neither %s nor %s", terms.Visited, terms.Home)
 	}
-	partner, err := o.Client.OrganisationOf(ctx, owners[1-own])
+	partner, err := o.Client.Registry().OrganisationOf(ctx, owners[1-own])
 	if err != nil {
 		return "", err
 	}

@@ -56,9 +56,9 @@ func (v *vendor) operate(body []byte, signers ...ledger.Signer) uint64 {
 
 func (v *vendor) register(key crypto.Signer) *x509.Certificate {
 	cert, signer := newCA(key), signerOf(key)
-	owner := testkit.Must(v.net.Client.RegisteredKey(v.t.Context(), v.admins[0].KeyID())).Owner
+	owner := testkit.Must(v.net.Client.Registry().Key(v.t.Context(), v.admins[0].KeyID())).Owner
 	op := ledger.CA{Owner: owner, Certificate: cert.Raw, Alg: signer.Alg(), Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(owner, cert.Raw)))}
-	for _, n := range testkit.Must(v.net.Client.Namespaces(v.t.Context())) {
+	for _, n := range testkit.Must(v.net.Client.Registry().Namespaces(v.t.Context())) {
 		if n.Owner == owner {
 			op.Namespaces = append(op.Namespaces, n.ID)
 		}

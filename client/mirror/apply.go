@@ -66,7 +66,7 @@ func (tx *Tx) Organisation(id ledger.OrgID) (string, error) {
 	if name, ok := tx.at.Organisations[id]; ok {
 		return name, nil
 	}
-	org, err := tx.mirror.cfg.Client.OrganisationOf(tx.ctx, id)
+	org, err := tx.mirror.cfg.Client.Registry().OrganisationOf(tx.ctx, id)
 	if err != nil {
 		return "", fmt.Errorf("looking up organisation %s: %w", id, err)
 	}

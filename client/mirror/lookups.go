@@ -415,7 +415,7 @@ func (l *Light) fetchNames(ctx context.Context, k *knowledge, organisations []le
 		if _, s := l.current(); s.organisations[id] != "" {
 			continue
 		}
-		org, err := l.cfg.Client.OrganisationOf(ctx, id)
+		org, err := l.cfg.Client.Registry().OrganisationOf(ctx, id)
 		if err != nil {
 			return err
 		}

@@ -325,7 +325,7 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 	if err := status.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
 		return nil, err
 	}
-	set, err := c.perNode[at].MembersOf(ctx, status.MemberSet, status.Members)
+	set, err := c.perNode[at].Members().ByHash(ctx, status.MemberSet, status.Members)
 	if err != nil {
 		return nil, err
 	}

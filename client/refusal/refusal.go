@@ -90,11 +90,11 @@ func (x *Explainer) load(ctx context.Context) {
 	x.once.Do(func() {
 		p := x.publisher
 		if p.CA != nil {
-			x.ca, _ = p.Client.EndorsingCA(ctx, *p.CA)
+			x.ca, _ = p.Client.Registry().EndorsingCA(ctx, *p.CA)
 			_, _ = record.GetterOf(ctx, p.Client).Into(record.KindCA, p.CA[:], &x.registration)
 		}
 		if p.Signer != nil {
-			x.line, _ = p.Client.EndorsingKey(ctx, p.Signer.KeyID())
+			x.line, _ = p.Client.Registry().EndorsingKey(ctx, p.Signer.KeyID())
 		}
 	})
 }

@@ -86,7 +86,7 @@ func Needed(ctx context.Context, channel record.Reader, now time.Time) (map[uint
 // key with ledger.RightAccept. If main is nil, it removes the organisation's imports instead. It stops at the first
 // failure, and returns how many certificates came before it. Repeating an import is harmless.
 func Import(ctx context.Context, main, channel *client.Client, ders [][]byte, now time.Time, keys ...ledger.Signer) (done int, _ error) {
-	org, _, err := channel.KeyOwner(ctx, keys[0].KeyID())
+	org, _, err := channel.Registry().KeyOwner(ctx, keys[0].KeyID())
 	if err == nil && main != nil {
 		err = followMembers(ctx, main, channel, keys[0], now, true)
 	}

@@ -89,7 +89,7 @@ type endorser struct {
 }
 
 func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
-	history, err := c.Rules(ctx)
+	history, err := c.Governance().Rules(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -103,14 +103,14 @@ func (j *replayer) registration(ctx context.Context, by endorser) (v *client.End
 	}
 	switch {
 	case by.ca != ledger.Hash{}:
-		v, err = j.client.EndorsingCA(ctx, by.ca)
+		v, err = j.client.Registry().EndorsingCA(ctx, by.ca)
 		if err == nil {
 			v.NoPossession = by.noPossession
 		}
 	case !by.admins.IsZero():
-		v, err = j.client.EndorsingAdmins(ctx, by.admins)
+		v, err = j.client.Registry().EndorsingAdmins(ctx, by.admins)
 	default:
-		v, err = j.client.EndorsingKey(ctx, by.line)
+		v, err = j.client.Registry().EndorsingKey(ctx, by.line)
 	}
 	if err != nil && !errors.Is(err, ledger.ErrNotFound) {
 		return nil, err
@@ -169,7 +169,7 @@ func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code
 		return endorser{}, nil
 	}
 	for _, id := range signers {
-		k, err := j.client.RegisteredKey(ctx, id)
+		k, err := j.client.Registry().Key(ctx, id)
 		switch {
 		case errors.Is(err, ledger.ErrNotFound): // The device's own key is not registered.
 		case err != nil:

@@ -140,7 +140,7 @@ func Members(ctx context.Context, cfg Config) (*ledger.MemberSet, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	set, epoch, err := cfg.Client.CurrentMembers(ctx)
+	set, epoch, err := cfg.Client.Members().Current(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -34,12 +34,12 @@ func (r remote) Channel(ctx context.Context) (ledger.Hash, error) {
 }
 
 func (r remote) Organisation(ctx context.Context) (string, error) {
-	_, name, err := r.caller.Client.KeyOwner(ctx, r.caller.Signer.KeyID())
+	_, name, err := r.caller.Client.Registry().KeyOwner(ctx, r.caller.Signer.KeyID())
 	return name, err
 }
 
 func (r remote) Get(ctx context.Context, key string) (any, error) {
-	v, err := r.caller.Client.Get(ctx, Contract, key)
+	v, err := r.caller.Client.Contracts().Get(ctx, Contract, key)
 	if err != nil {
 		return nil, err
 	}

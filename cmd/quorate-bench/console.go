@@ -119,7 +119,7 @@ func (b *consoleBench) changeDevices() error {
 	if err != nil {
 		return err
 	}
-	org, err := b.clients[0].Organisation(b.ctx, "op-one")
+	org, err := b.clients[0].Registry().Organisation(b.ctx, "op-one")
 	if err != nil {
 		return err
 	}

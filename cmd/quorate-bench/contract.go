@@ -113,14 +113,14 @@ func (b *contractBench) deploy() error {
 		return err
 	}
 	b.service = keys[0]
-	if _, err := b.clients[0].Deploy(b.ctx, "bench", benchContract, nil, keys[1:]...); err != nil {
+	if _, err := b.clients[0].Contracts().Deploy(b.ctx, "bench", benchContract, nil, keys[1:]...); err != nil {
 		return err
 	}
 	admins, err := b.adminKeys("op-one")
 	if err != nil {
 		return err
 	}
-	return b.clients[0].AllowCalls(b.ctx, b.service.KeyID(), ledger.CallRight{Contract: "bench"}, admins...)
+	return b.clients[0].Contracts().AllowCalls(b.ctx, b.service.KeyID(), ledger.CallRight{Contract: "bench"}, admins...)
 }
 
 // callTransaction returns a transaction that calls a command once for each key. An empty key means no argument.

@@ -96,7 +96,7 @@ func (b *hostileBench) registerRivalCA(root []byte, key crypto.Signer) error {
 	if err != nil {
 		return err
 	}
-	namespaces, err := b.clients[0].Namespaces(b.ctx)
+	namespaces, err := b.clients[0].Registry().Namespaces(b.ctx)
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 	if err != nil {
 		nodes = c.Client
 	}
-	v, err := nodes.Get(ctx, Contract, c.key())
+	v, err := nodes.Contracts().Get(ctx, Contract, c.key())
 	if err != nil {
 		v, err = c.askEach(ctx, nodes)
 	}
@@ -118,7 +118,7 @@ func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.
 		wait, cancel := context.WithTimeout(ctx, quorumWait)
 		var v *client.Value
 		var err error
-		by := node.Attest(wait, func(ctx context.Context) { v, err = node.Get(ctx, Contract, c.key()) })
+		by := node.Attest(wait, func(ctx context.Context) { v, err = node.Contracts().Get(ctx, Contract, c.key()) })
 		cancel()
 		switch code, _ := reason.CodeOf(err); {
 		case err == nil:
@@ -138,7 +138,7 @@ func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.
 // History implements Ledger.
 func (c Connection) History(ctx context.Context) iter.Seq2[Anchor, error] {
 	return func(yield func(Anchor, error) bool) {
-		for e, err := range c.Client.KeyHistory(ctx, Contract, c.key()) {
+		for e, err := range c.Client.Contracts().KeyHistory(ctx, Contract, c.key()) {
 			var a Anchor
 			if err == nil {
 				err = json.Unmarshal(e.Write.Value, &a)

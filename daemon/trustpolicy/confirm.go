@@ -94,7 +94,7 @@ func Fetch(ctx context.Context, cfg client.Config, fingerprint ledger.Hash, by [
 	if err != nil {
 		return nil, nil, input.Usage(err)
 	}
-	cfg.Policy, err = unverified.PolicyWithFingerprint(ctx, fingerprint)
+	cfg.Policy, err = unverified.Members().PolicyWithFingerprint(ctx, fingerprint)
 	if err == nil {
 		err = Confirm(cfg.Policy, fingerprint, by)
 	}
@@ -108,7 +108,7 @@ func Fetch(ctx context.Context, cfg client.Config, fingerprint ledger.Hash, by [
 	if err != nil {
 		return nil, nil, err
 	}
-	now, err := c.Membership(ctx, time.Hour, CommandWait)
+	now, err := c.Members().Membership(ctx, time.Hour, CommandWait)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
 	}

@@ -72,7 +72,7 @@ func (k *Keeper) keepFurther(name, id string, first *tlog.Policy) (*client.Clien
 	if err != nil {
 		return nil, err
 	}
-	if sub.client, err = k.client.Of(&verify.Further{Channel: ledger.Channel{Name: name}, Policy: sub.current.policy}); err != nil {
+	if sub.client, err = k.client.Channels().Client(&verify.Further{Channel: ledger.Channel{Name: name}, Policy: sub.current.policy}); err != nil {
 		return nil, err
 	}
 	k.further = sub

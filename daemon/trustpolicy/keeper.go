@@ -5,7 +5,7 @@
 // newer policy in the configured file, the Keeper switches to it.
 //
 // A renewal needs a recent checkpoint that a quorum of the newest known members has cosigned; see
-// [client.Client.Membership]. A policy that has expired is never renewed.
+// [client.Members.Membership]. A policy that has expired is never renewed.
 package trustpolicy
 
 import (
@@ -231,7 +231,7 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	m, err := k.client.Membership(ctx, maxEvidence, wait)
+	m, err := k.client.Members().Membership(ctx, maxEvidence, wait)
 	if err != nil {
 		return err
 	}

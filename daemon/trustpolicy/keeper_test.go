@@ -260,7 +260,7 @@ func TestForkedMemberSets(t *testing.T) {
 	c, fork := w.open().Client(), w.log.Fork()
 	w.changeMembers(ledgertest.Leaves("ca-d"))
 	w.pass(0)
-	w.want(c.FollowMembers(t.Context()), reason.Accepted)
+	w.want(c.Members().Follow(t.Context()), reason.Accepted)
 	genuine := w.set.Fingerprint()
 
 	w.log, w.set = fork, w.c.Set

@@ -159,7 +159,7 @@ func TestServiceKey(t *testing.T) {
 	testkit.Check(t, w.service.WaitReady(t.Context()))
 	after(ledger.OpAppoint, ledger.Appoint{Contract: "persons", Organisation: org, Key: key, Role: "identity", Withdraw: true},
 		"contract_rights:the service key lacks the role identity in persons")
-	used := 1 / float64(testkit.Must(w.Client.OrganisationOf(t.Context(), org)).QuotaTotal)
+	used := 1 / float64(testkit.Must(w.Client.Registry().OrganisationOf(t.Context(), org)).QuotaTotal)
 	w.wantGauge(w.service.Daemon, quota, "organisation_total op-one", used)
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
 	w.wantGauge(node, quota, "cas_in_use main/op-one", 1.0/ledger.MaxCAs)

@@ -39,7 +39,7 @@ type world struct {
 func start(t *testing.T, members int) *world {
 	w := &world{Net: devnettest.Start(t, members), t: t}
 	w.op = &client.Operator{Client: w.Client, Signer: w.Signer(t, "op-one", "service.key"), Now: time.Now}
-	w.opOne = testkit.Must(w.Client.RegisteredKey(t.Context(), w.op.Signer.KeyID())).Owner
+	w.opOne = testkit.Must(w.Client.Registry().Key(t.Context(), w.op.Signer.KeyID())).Owner
 
 	rootKey, key := newKey(profile.P256), newKey(profile.P256)
 	config := func(name string, key crypto.Signer) authority.CAConfig {
@@ -55,7 +55,7 @@ func start(t *testing.T, members int) *world {
 	signer := testkit.Must(ledger.NewSigner(key, issuing.RawSubjectPublicKeyInfo))
 	registration := ledger.CA{Owner: w.opOne, Certificate: issuing.Raw, Alg: signer.Alg(),
 		Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(w.opOne, issuing.Raw)))}
-	for _, n := range testkit.Must(w.Client.Namespaces(t.Context())) {
+	for _, n := range testkit.Must(w.Client.Registry().Namespaces(t.Context())) {
 		if n.Owner == w.opOne {
 			registration.Namespaces = append(registration.Namespaces, n.ID)
 		}

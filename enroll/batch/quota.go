@@ -57,7 +57,7 @@ func overQuota(c reason.Code) bool { return c == reason.QuotaDay || c == reason.
 type quotas []Quota
 
 func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now time.Time) (quotas, error) {
-	v, err := c.EndorsingKey(ctx, line)
+	v, err := c.Registry().EndorsingKey(ctx, line)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.BatchSignerUnknown, "key %x", line)
 	} else if err != nil {

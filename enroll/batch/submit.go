@@ -91,7 +91,7 @@ func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err erro
 	if u.channel, err = s.Client.Channel(ctx); err != nil {
 		return nil, err
 	}
-	line, err := s.Client.RegisteredKey(ctx, f.LineKey())
+	line, err := s.Client.Registry().Key(ctx, f.LineKey())
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.BatchSignerUnknown, "key %x", f.LineKey())
 	} else if err != nil {

@@ -49,7 +49,7 @@ func (x *factory) administer(t *testing.T, op ledger.Op, args any) {
 
 // registration returns a copy of the registration of the line key.
 func (x *factory) registration(t *testing.T) ledger.LineKey {
-	return *testkit.Must(x.Net.Client.EndorsingKey(t.Context(), x.line.LineKey.KeyID())).Line
+	return *testkit.Must(x.Net.Client.Registry().EndorsingKey(t.Context(), x.line.LineKey.KeyID())).Line
 }
 
 func items(serials ...string) (out []Item) {
@@ -206,7 +206,7 @@ func TestTransfer(t *testing.T) {
 	f := open(encode(t, x.line, items("ACME-1", "OTHER-1"), items("ACME-2")))
 	testkit.Must(x.Submit(ctx, f, x.receipts, func(Result) error { return nil }))
 	admins, taker := x.AdminKeys(t, "acme-cells"), x.Signer(t, "op-one", "service.key")
-	cfg := OfferConfig{Client: c, From: x.registration(t).Owner, To: testkit.Must(c.RegisteredKey(ctx, taker.KeyID())).Owner, Keys: admins[:1],
+	cfg := OfferConfig{Client: c, From: x.registration(t).Owner, To: testkit.Must(c.Registry().Key(ctx, taker.KeyID())).Owner, Keys: admins[:1],
 		Signers: []ledger.Hash{admins[0].KeyID(), admins[1].KeyID(), taker.KeyID()}, Expires: time.Now().Add(time.Hour)}
 	var file, signed bytes.Buffer
 	var got tally

@@ -165,7 +165,7 @@ func transfersIn(o *ledger.Offer) (steps []*ledger.Transfer, err error) {
 func verifySignatures(ctx context.Context, c *client.Client, o *ledger.Offer, keys map[ledger.Hash]*profile.PublicKey) error {
 	for _, s := range o.Signatures() {
 		if keys[s.KeyID] == nil {
-			k, err := c.RegisteredKey(ctx, s.KeyID)
+			k, err := c.Registry().Key(ctx, s.KeyID)
 			if errors.Is(err, ledger.ErrNotFound) {
 				return reason.New(reason.NotAuthenticated, "key %x", s.KeyID)
 			} else if err != nil {

@@ -156,7 +156,7 @@ func (s *Station) expiries(ctx context.Context) (items []daemon.Expiry) {
 		if at := keeper.Policy().Expires; at != 0 {
 			items = append(items, daemon.Expiry{Kind: "trust_policy", At: time.Unix(at, 0), Automatic: true})
 		}
-		if key, err := keeper.Client().RegisteredKey(ctx, s.line.LineKey.KeyID()); err == nil && key.Line != nil {
+		if key, err := keeper.Client().Registry().Key(ctx, s.line.LineKey.KeyID()); err == nil && key.Line != nil {
 			s.keyEnds.Store(uint64(key.Line.Expires))
 		}
 	}

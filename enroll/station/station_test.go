@@ -117,7 +117,7 @@ func (f *factory) newLineKey(name string, quota uint64) {
 }
 
 func (f *factory) registration() ledger.LineKey {
-	return *testkit.Must(f.net.Client.EndorsingKey(f.t.Context(), f.net.Signer(f.t, "acme-cells", "line.key").KeyID())).Line
+	return *testkit.Must(f.net.Client.Registry().EndorsingKey(f.t.Context(), f.net.Signer(f.t, "acme-cells", "line.key").KeyID())).Line
 }
 
 func (f *factory) register(registration ledger.CA) { f.administer(ledger.OpCA, registration) }

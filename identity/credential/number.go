@@ -19,11 +19,11 @@ import (
 // fetchRanges returns the proofs of an operator's number ranges, by prefix.
 func fetchRanges(ctx context.Context, nodes *client.Client, operator string) (map[string]login.Evidence, error) {
 	ranges := map[string]login.Evidence{}
-	for item, err := range nodes.QueryAll(ctx, numbers.Contract, "ranges", map[string]any{"holder": operator}) {
+	for item, err := range nodes.Contracts().QueryAll(ctx, numbers.Contract, "ranges", map[string]any{"holder": operator}) {
 		var v *client.Value
 		prefix, _ := item.(string)
 		if err == nil {
-			v, err = nodes.Get(ctx, numbers.Contract, numbers.RangePrefix+prefix)
+			v, err = nodes.Contracts().Get(ctx, numbers.Contract, numbers.RangePrefix+prefix)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("reading the issuer's number ranges: %v", err) // ledger.ErrNotFound has another meaning in Fetch.

@@ -159,7 +159,7 @@ func Fetch(ctx context.Context, nodes *client.Client, policy outbound.Policy, op
 }
 
 func fetchAnchor(ctx context.Context, nodes *client.Client, operator string) (login.Evidence, anchor, error) {
-	v, err := nodes.Get(ctx, Contract, operator)
+	v, err := nodes.Contracts().Get(ctx, Contract, operator)
 	if err != nil {
 		return login.Evidence{}, anchor{}, fmt.Errorf("reading the issuer's record: %w", err)
 	}

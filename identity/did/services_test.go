@@ -63,7 +63,7 @@ func TestServices(t *testing.T) {
 		}
 	}
 
-	id, _, err := net.Client.KeyOwner(t.Context(), net.Signer(t, "op-one", "service.key").KeyID())
+	id, _, err := net.Client.Registry().KeyOwner(t.Context(), net.Signer(t, "op-one", "service.key").KeyID())
 	if err != nil {
 		t.Fatal(err)
 	}

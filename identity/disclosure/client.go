@@ -57,7 +57,7 @@ func Get(ctx context.Context, c *client.Client, id string) (*Request, error) {
 	if !login.ValidID(id) {
 		return nil, reason.New(reason.UnknownDisclosure, "an id has 32 lower-case hexadecimal digits")
 	}
-	v, err := c.Get(ctx, Contract, requestPrefix+id)
+	v, err := c.Contracts().Get(ctx, Contract, requestPrefix+id)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.UnknownDisclosure, "%s", id)
 	} else if err != nil {
@@ -70,7 +70,7 @@ func Get(ctx context.Context, c *client.Client, id string) (*Request, error) {
 // verified.
 func List(ctx context.Context, c *client.Client, prefix string) ([]*Request, error) {
 	list := []*Request{}
-	for item, err := range c.QueryAll(ctx, Contract, "requests", map[string]any{"id": prefix}) {
+	for item, err := range c.Contracts().QueryAll(ctx, Contract, "requests", map[string]any{"id": prefix}) {
 		if err != nil {
 			return nil, err
 		}
@@ -98,7 +98,7 @@ func Approval(ctx context.Context, c *client.Client, r *Request, operator string
 	if operator != r.Operator && operator != r.Home {
 		return nil, reason.New(reason.NotAuthorised, "the request does not name %s as the app's operator or the home operator", operator)
 	}
-	spent, _, err := c.Query(ctx, Contract, "spent", map[string]any{"key": r.Key, "operator": operator}, contract.Page{})
+	spent, _, err := c.Contracts().Query(ctx, Contract, "spent", map[string]any{"key": r.Key, "operator": operator}, contract.Page{})
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ func ActiveOperators(ctx context.Context, c *client.Client) ([]string, error) {
 
 // LegalNames maps the short name of each of the ActiveOperators to the name under which the members registered it.
 func LegalNames(ctx context.Context, c *client.Client) (map[string]string, error) {
-	organisations, err := c.Organisations(ctx)
+	organisations, err := c.Registry().Organisations(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -162,14 +162,14 @@ func TestHistory(t *testing.T) {
 	if _, err := c.HistoryOf(t.Context(), ledger.Sum(l.c.SPKI("device/ACME-2")), 0); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("by an unknown key: %v", err)
 	}
-	o, err := c.Organisation(t.Context(), "op-one")
+	o, err := c.Registry().Organisation(t.Context(), "op-one")
 	if err != nil || o.ID != l.orgs["op-one"] {
 		t.Errorf("%+v %v", o, err)
 	}
-	if again, err := c.OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" || len(again.AdminKeys) != 1 {
+	if again, err := c.Registry().OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" || len(again.AdminKeys) != 1 {
 		t.Errorf("%+v %v", again, err)
 	}
-	if _, err := c.OrganisationOf(t.Context(), ledger.OrgID{1}); !errors.Is(err, ledger.ErrNotFound) {
+	if _, err := c.Registry().OrganisationOf(t.Context(), ledger.OrgID{1}); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("an unknown organisation: %v", err)
 	}
 }
@@ -235,7 +235,7 @@ func TestHistoryOfAVotedHolder(t *testing.T) {
 			AdminKeys: [][]byte{l.c.SPKI("op-new/admin-1")}, AdminM: 1, Profiles: []uint64{}})}})
 	at := l.send(body, "ca-a/governance")
 	l.send(ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: at, Choice: ledger.Approve, Digest: ledger.Sum(body)}), "ca-a/governance")
-	o, err := l.client(t).Organisation(t.Context(), "op-new")
+	o, err := l.client(t).Registry().Organisation(t.Context(), "op-new")
 	if err != nil {
 		t.Fatal(err)
 	}

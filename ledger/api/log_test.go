@@ -87,7 +87,7 @@ func TestReaderInLaterLog(t *testing.T) {
 	if err != nil || h.Origin != "test.example/main/7" {
 		t.Errorf("the newest log is %q, %v", h.Origin, err)
 	}
-	if _, epoch, err := c.CurrentMembers(t.Context()); err != nil || epoch.Tree().Log() != 7 {
+	if _, epoch, err := c.Members().Current(t.Context()); err != nil || epoch.Tree().Log() != 7 {
 		t.Errorf("%+v, %v", epoch, err)
 	}
 	all, err := c.Snapshot(t.Context(), nil, nil)

@@ -86,7 +86,7 @@ func TestStaleNodeIsSkipped(t *testing.T) {
 		if err != nil || !history.AsOf.Equal(one.AsOf) {
 			t.Errorf("%s, its history: %+v, %v; the status is as of %v", x.name, history, err, one.AsOf)
 		}
-		if _, epoch, err := c().CurrentMembers(t.Context()); err != nil || !epoch.AsOf.Equal(one.AsOf) {
+		if _, epoch, err := c().Members().Current(t.Context()); err != nil || !epoch.AsOf.Equal(one.AsOf) {
 			t.Errorf("%s, the members: %+v, %v; the status is as of %v", x.name, epoch, err, one.AsOf)
 		}
 		if x.before {

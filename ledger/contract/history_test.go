@@ -224,7 +224,7 @@ func TestStorageErrorIsNeverAVerdict(t *testing.T) {
 func TestWorkLimits(t *testing.T) {
 	n := start(t)
 	s, records, tx := signedPut(t, n)
-	owner, _, err := n.Client.KeyOwner(t.Context(), tx.Tx.Signers[0])
+	owner, _, err := n.Client.Registry().KeyOwner(t.Context(), tx.Tx.Signers[0])
 	testkit.Check(t, err)
 	now := ledger.MillisOf(time.Now())
 	for _, test := range []struct {
@@ -270,11 +270,11 @@ func TestManyCallsPagesAndEvents(t *testing.T) {
 	}
 
 	var keys, history, events int
-	for _, err := range n.Client.QueryAll(t.Context(), "store", "keys", args{"prefix": "k/"}) {
+	for _, err := range n.Client.Contracts().QueryAll(t.Context(), "store", "keys", args{"prefix": "k/"}) {
 		testkit.Check(t, err)
 		keys++
 	}
-	for _, err := range n.Client.BusinessHistory(t.Context(), "store", "B-1") {
+	for _, err := range n.Client.Contracts().BusinessHistory(t.Context(), "store", "B-1") {
 		testkit.Check(t, err)
 		history++
 	}

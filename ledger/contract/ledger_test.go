@@ -57,7 +57,7 @@ func put(t *testing.T, n *devnettest.Net, key string, value any) {
 func TestValueIsProvedUntilOverwritten(t *testing.T) {
 	n := start(t)
 	put(t, n, "a", 1)
-	first, err := n.Client.Get(t.Context(), "store", "a")
+	first, err := n.Client.Contracts().Get(t.Context(), "store", "a")
 	testkit.Check(t, err)
 	old, err := n.Call(t, "op-two", "store", "put", args{"key": "a", "value": 2})
 	if err != nil || fmt.Sprint(first.Value, old) != "1 1" {
@@ -74,11 +74,11 @@ func TestValueIsProvedUntilOverwritten(t *testing.T) {
 	wantCode(t, "the proof of another key", err, reason.NotAValue)
 
 	put(t, n, "a", nil)
-	if _, err := n.Client.Get(t.Context(), "store", "a"); !errors.Is(err, ledger.ErrNotFound) {
+	if _, err := n.Client.Contracts().Get(t.Context(), "store", "a"); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("a deleted key: got %v, want ErrNotFound", err)
 	}
 	var history []string
-	for e, err := range n.Client.KeyHistory(t.Context(), "store", "a") {
+	for e, err := range n.Client.Contracts().KeyHistory(t.Context(), "store", "a") {
 		testkit.Check(t, err)
 		history = append(history, string(e.Write.Value))
 	}
@@ -111,12 +111,12 @@ func TestBadCallsChangeNothing(t *testing.T) {
 			t.Errorf("%s: got %v, want a verdict that mentions %q", test.command, err, test.message)
 		}
 	}
-	last, err := n.Client.Get(t.Context(), "store", "last")
+	last, err := n.Client.Contracts().Get(t.Context(), "store", "last")
 	if err != nil || last.Value != "a" {
 		t.Errorf("got %+v, %v; want the value from before the refusals", last, err)
 	}
 
-	owner, _, err := n.Client.KeyOwner(t.Context(), n.Caller(t, "op-one").Signer.KeyID())
+	owner, _, err := n.Client.Registry().KeyOwner(t.Context(), n.Caller(t, "op-one").Signer.KeyID())
 	testkit.Check(t, err)
 	var usage record.Usage
 	_, err = record.GetterOf(t.Context(), n.Client).Into(record.KindUsage, owner[:], &usage)
@@ -171,7 +171,7 @@ func TestSigners(t *testing.T) {
 		{"admins appoint an admin key", []ledger.Appoint{{Contract: "store", Key: admins[0].KeyID(), Role: "boss"}}, admins, reason.NotAppointable},
 		{"an unknown contract", []ledger.Appoint{{Contract: "nothing", Role: "boss"}}, admins, reason.UnknownContract},
 	} {
-		wantCode(t, test.what, n.Client.Appoint(ctx, test.roles, test.by...), test.want)
+		wantCode(t, test.what, n.Client.Contracts().Appoint(ctx, test.roles, test.by...), test.want)
 	}
 
 	who, err := n.Call(t, "op-one", "store", "who", nil, partner, device.Key, person)
@@ -195,7 +195,7 @@ func TestSigners(t *testing.T) {
 		{revoked.DER, "001-02", "[acme-cells false false]"},
 		{[]byte("junk"), "00101", "[<nil> <nil> true]"},
 	} {
-		got, _, err := n.Client.Query(ctx, "store", "inspect", args{"der": test.der, "plmn": test.plmn}, contract.Page{})
+		got, _, err := n.Client.Contracts().Query(ctx, "store", "inspect", args{"der": test.der, "plmn": test.plmn}, contract.Page{})
 		if err != nil || fmt.Sprint(got) != test.want {
 			t.Errorf("got %v, %v; want %s", got, err, test.want)
 		}
@@ -207,7 +207,7 @@ func TestUnprovenDeviceSignsForItsHolder(t *testing.T) {
 	key := devnettest.NewKey(t)
 	n.PublishUnproven(t, "bolt-sensors", "iot", "BOLT-1", key.Public(), "")
 	own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-1", key.Public(), "op-one")
-	testkit.Check(t, n.Client.Appoint(t.Context(), []ledger.Appoint{{Contract: "store", Key: own.Key, Role: "sensor"}}, n.AdminKeys(t, "op-one")...))
+	testkit.Check(t, n.Client.Contracts().Appoint(t.Context(), []ledger.Appoint{{Contract: "store", Key: own.Key, Role: "sensor"}}, n.AdminKeys(t, "op-one")...))
 	for submitter, want := range map[string]string{
 		"op-one": "[service op-one  device op-one op-one:sensor:]",
 		"op-two": "[service op-two  key None ]",
@@ -216,7 +216,7 @@ func TestUnprovenDeviceSignsForItsHolder(t *testing.T) {
 			t.Errorf("got signers %v, %v; want %s", who, err, want)
 		}
 	}
-	got, _, err := n.Client.Query(t.Context(), "store", "inspect", args{"der": own.Certificates[0].DER, "plmn": "001-01"}, contract.Page{})
+	got, _, err := n.Client.Contracts().Query(t.Context(), "store", "inspect", args{"der": own.Certificates[0].DER, "plmn": "001-01"}, contract.Page{})
 	if err != nil || fmt.Sprint(got) != "[acme-cells true true]" {
 		t.Errorf("got %v, %v; want the vendor's good device", got, err)
 	}
@@ -257,18 +257,18 @@ func TestUpgradeAndPause(t *testing.T) {
 	n := start(t)
 	ctx, members := t.Context(), n.Governors(t)
 	put(t, n, "a", 1)
-	_, err := n.Client.Deploy(ctx, "store", []byte("def ("), nil, members...)
+	_, err := n.Client.Contracts().Deploy(ctx, "store", []byte("def ("), nil, members...)
 	wantCode(t, "a syntax error", err, reason.BadContract)
-	_, err = n.Client.Deploy(ctx, "store", []byte(storeSource), args{"x": 1}, members...)
+	_, err = n.Client.Contracts().Deploy(ctx, "store", []byte(storeSource), args{"x": 1}, members...)
 	wantCode(t, "an undeclared parameter", err, reason.BadArguments)
-	_, err = n.Client.Deploy(ctx, "store", []byte(storeSource), nil, n.Caller(t, "op-one").Signer)
+	_, err = n.Client.Contracts().Deploy(ctx, "store", []byte(storeSource), nil, n.Caller(t, "op-one").Signer)
 	wantCode(t, "a service key deploys", err, reason.NotAMember)
 
-	_, err = n.Client.Pause(ctx, "store", true, members...)
+	_, err = n.Client.Contracts().Pause(ctx, "store", true, members...)
 	testkit.Check(t, err)
 	_, err = n.Call(t, "op-one", "store", "who", nil)
 	wantCode(t, "a call while paused", err, reason.ContractPaused)
-	_, err = n.Client.Pause(ctx, "store", true, members...)
+	_, err = n.Client.Contracts().Pause(ctx, "store", true, members...)
 	wantCode(t, "a second pause", err, reason.ContractChanged)
 
 	upgrade := "def double():\n    return 2 * state.get('a')\ncommand(double)\n#"
@@ -277,7 +277,7 @@ func TestUpgradeAndPause(t *testing.T) {
 	if got, err := n.Call(t, "op-one", "store", "double", nil); err != nil || fmt.Sprint(got) != "2" {
 		t.Errorf("after the upgrade: got %v, %v; want 2", got, err)
 	}
-	if c, err := n.Client.Contract(ctx, "store"); err != nil || c.Version != 2 || c.Source != upgrade {
+	if c, err := n.Client.Contracts().Contract(ctx, "store"); err != nil || c.Version != 2 || c.Source != upgrade {
 		t.Errorf("the node does not show version 2 with its source: %v", err)
 	}
 }

@@ -36,7 +36,7 @@ func newServiceKey(t *testing.T, n *devnettest.Net, calls ...ledger.CallRight) (
 	signer, spki, err := input.SignerOf(key, nil)
 	testkit.Check(t, err)
 	l := ledger.LineKey{SPKI: spki, Alg: signer.Alg(), Rights: ledger.RightCall | ledger.RightAppoint, Calls: calls}
-	l.Owner, _, err = n.Client.KeyOwner(t.Context(), admins[0].KeyID())
+	l.Owner, _, err = n.Client.Registry().KeyOwner(t.Context(), admins[0].KeyID())
 	testkit.Check(t, err)
 	l.Possession, err = signer.SignCOSE(ledger.PossessionMessage(l.Owner, spki))
 	testkit.Check(t, err)
@@ -53,8 +53,8 @@ func TestCallRights(t *testing.T) {
 		return ledger.CallRightChange{Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove}
 	}
 	var yes, refused = reason.Accepted, reason.CallNotAllowed
-	testkit.Check(t, n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Role: "person"}}, admins...))
-	err := n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}}, caller.Signer)
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Role: "person"}}, admins...))
+	err := n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}}, caller.Signer)
 	wantCode(t, "withdrawing in a contract that the key could never call", err, refused)
 	for _, step := range []struct {
 		what             string
@@ -79,12 +79,12 @@ func TestCallRights(t *testing.T) {
 			_, err = n.Caller(t, "op-two").Try(ctx, call, key)
 			wantCode(t, step.what+": cosigning "+call.Command, err, want)
 		}
-		err := n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Role: "person"}}, caller.Signer)
+		err := n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Role: "person"}}, caller.Signer)
 		wantCode(t, step.what+": appointing", err, step.who)
 	}
 	// A suspension must reach a pseudonym even if the key may no longer call the contract.
-	testkit.Check(t, n.Client.Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Withdraw: true}}, caller.Signer))
-	if rights, err := n.Client.CallRights(ctx, id); err != nil || fmt.Sprint(rights) != "[apps]" {
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Withdraw: true}}, caller.Signer))
+	if rights, err := n.Client.Contracts().CallRights(ctx, id); err != nil || fmt.Sprint(rights) != "[apps]" {
 		t.Errorf("got rights %v, %v; want only apps", rights, err)
 	}
 }
@@ -107,7 +107,7 @@ func TestIdentityContractsNeedAnAppointedKey(t *testing.T) {
 	n := devnettest.Start(t, 1)
 	calls, _ := access.Standard(ledger.RoleOperator)
 	key, caller := newServiceKey(t, n, calls...)
-	deployed, err := n.Client.Contracts(t.Context())
+	deployed, err := n.Client.Contracts().List(t.Context())
 	testkit.Check(t, err)
 	if len(deployed) != len(calls) {
 		t.Errorf("genesis deploys %d contracts, and an operator's key may call %d", len(deployed), len(calls))
@@ -118,7 +118,7 @@ func TestIdentityContractsNeedAnAppointedKey(t *testing.T) {
 			continue
 		}
 		n.Appoint(t, "op-two", row.Name, key, access.Role, "")
-		c, err := n.Client.Contract(t.Context(), row.Name)
+		c, err := n.Client.Contracts().Contract(t.Context(), row.Name)
 		testkit.Check(t, err)
 		for _, command := range c.Declaration.Commands {
 			call, err := client.NewCall(row.Name, command.Name, "", zeroValues(command.Arguments))
@@ -150,9 +150,9 @@ func TestRolesFromRivalsCostNothing(t *testing.T) {
 	}
 	for _, rival := range []string{"acme-cells", "bolt-sensors", "op-two"} {
 		admins := n.AdminKeys(t, rival)
-		testkit.Check(t, n.Client.Appoint(ctx, roles[1:], admins...))
-		wantCode(t, "one role too many", n.Client.Appoint(ctx, roles[:1], admins...), reason.TooManyRoles)
-		id, _, err := n.Client.KeyOwner(ctx, admins[0].KeyID())
+		testkit.Check(t, n.Client.Contracts().Appoint(ctx, roles[1:], admins...))
+		wantCode(t, "one role too many", n.Client.Contracts().Appoint(ctx, roles[:1], admins...), reason.TooManyRoles)
+		id, _, err := n.Client.Registry().KeyOwner(ctx, admins[0].KeyID())
 		testkit.Check(t, err)
 		var usage record.Usage
 		_, err = record.GetterOf(ctx, n.Client).Into(record.KindUsage, id[:], &usage)
@@ -163,13 +163,13 @@ func TestRolesFromRivalsCostNothing(t *testing.T) {
 	if after, err := victim.Call(ctx, enrol); err != nil || after.Work != before.Work {
 		t.Errorf("got %+v, %v; want the same work as before, %d", after, err, before.Work)
 	}
-	testkit.Check(t, n.Client.Appoint(ctx, roles[2:], n.AdminKeys(t, "op-one")...)) // The owner's limit is unaffected.
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx, roles[2:], n.AdminKeys(t, "op-one")...)) // The owner's limit is unaffected.
 }
 
 func TestAppointmentsNeedWork(t *testing.T) {
 	n := start(t)
 	admins, service := n.AdminKeys(t, "op-one"), n.Caller(t, "op-one").Signer.KeyID()
-	owner, _, err := n.Client.KeyOwner(t.Context(), service)
+	owner, _, err := n.Client.Registry().KeyOwner(t.Context(), service)
 	testkit.Check(t, err)
 	s, records := fold(t, blocks(t, n))
 	now := ledger.MillisOf(time.Now())
@@ -226,7 +226,7 @@ func TestSender(t *testing.T) {
 	device, _, err := input.SignerOf(n.Publish(t, "ACME-1").Key, nil)
 	testkit.Check(t, err)
 	line, admin := n.Signer(t, "acme-cells", "line.key"), n.AdminKeys(t, "acme-cells")[0]
-	want, _, err := n.Client.KeyOwner(t.Context(), line.KeyID())
+	want, _, err := n.Client.Registry().KeyOwner(t.Context(), line.KeyID())
 	testkit.Check(t, err)
 	s, records := fold(t, blocks(t, n))
 	for _, key := range []ledger.Signer{line, n.Signer(t, "acme-cells", "service.key"), device, admin} {

@@ -181,7 +181,7 @@ func TestPostQuantumWithheld(t *testing.T) {
 	withheld = withheld[1:]
 	c.Start("ca-c")
 	c.provePostQuantum("ca-a")
-	c.eventually("following the change", func() error { return c.postQuantumClient("ca-a").FollowMembers(c.ctx) })
+	c.eventually("following the change", func() error { return c.postQuantumClient("ca-a").Members().Follow(c.ctx) })
 	c.awaitMissing("ca-a", false, "ca-d")
 }
 
@@ -208,7 +208,7 @@ func TestPostQuantumMembersChange(t *testing.T) {
 	c.changeMembers("ca-b", ledgertest.Leaves("ca-d"))
 	c.publish("ca-b", 1)
 	for _, name := range []string{"ca-a", "ca-b", "ca-e"} {
-		c.eventually("following all changes", func() error { return c.postQuantumClient(name).FollowMembers(c.ctx) })
+		c.eventually("following all changes", func() error { return c.postQuantumClient(name).Members().Follow(c.ctx) })
 	}
 	c.Stop("ca-d")
 
@@ -256,7 +256,7 @@ func TestPostQuantumNewLog(t *testing.T) {
 	c.changeMembers("ca-a", c.C.Rotates("ca-b", 2, ledger.KeyMLDSA))
 	c.publish("ca-a", 1)
 	c.provePostQuantum("ca-b")
-	c.eventually("following the change", func() error { return cl.FollowMembers(c.ctx) })
+	c.eventually("following the change", func() error { return cl.Members().Follow(c.ctx) })
 }
 
 func reasonOf(err error) reason.Code {

@@ -17,7 +17,7 @@ import (
 func RefusedOperation(cmd *cobra.Command, c *client.Client, body []byte, code reason.Code) error {
 	switch code {
 	case reason.DelayTooShort:
-		_, now, err := c.Members(cmd.Context())
+		_, now, err := c.Members().Latest(cmd.Context())
 		if err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "cannot fetch the minimum delay: %s\n", Message(err))
 			break

@@ -79,7 +79,7 @@ func (r *Remote) Client() (*client.Client, error) {
 	if f == nil {
 		return c, nil
 	}
-	return c.Of(f)
+	return c.Channels().Client(f)
 }
 
 // clientConfig returns the client's settings from the flags, without the trust policy and the channel.
@@ -131,7 +131,7 @@ func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
 		if name == "" || name == c.Name() {
 			return nil, nil
 		}
-		_, f, err := c.ChannelProof(r.Cmd.Context(), name)
+		_, f, err := c.Channels().Proof(r.Cmd.Context(), name)
 		if err == nil && f.Private {
 			return nil, input.Usage(fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
 				"name only its own nodes, and pass its own --policy or a --channel-proof", name))
@@ -143,7 +143,7 @@ func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
 		return f, nil
 	}
 	// A trust policy that renews itself outlives the members who signed the proof.
-	if _, f, fetchErr := c.ChannelProof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
+	if _, f, fetchErr := c.Channels().Proof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
 		return f, nil
 	}
 	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, replace the file with quorate channel proof", r.Proof, err)

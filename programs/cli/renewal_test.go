@@ -64,7 +64,7 @@ func TestChannelProofOutlivesMembers(t *testing.T) {
 		return r
 	}
 	writeFile(t, "policy", c.Set.PolicyUntil(0, time.Now().Add(time.Hour).Unix()).Format())
-	proof, _, err := testkit.Must(remote("policy", "", "").Client()).ChannelProof(t.Context(), "b2b")
+	proof, _, err := testkit.Must(remote("policy", "", "").Client()).Channels().Proof(t.Context(), "b2b")
 	writeFile(t, "proof", testkit.Must(proof, err))
 
 	document := c.After(c.Set, c.Rotates("ca-b", 2, ledger.KeyCosigning))

@@ -116,7 +116,7 @@ func (r *Resolver) Organisation(ctx context.Context, name string) (ledger.OrgID,
 	if id, ok := r.owners[name]; ok {
 		return id, nil
 	}
-	org, err := r.Client.Organisation(ctx, name)
+	org, err := r.Client.Registry().Organisation(ctx, name)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return ledger.OrgID{}, reason.New(reason.UnknownOrganisation, "%s", name)
 	}

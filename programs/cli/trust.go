@@ -48,7 +48,7 @@ type Across struct {
 // Each calls ask for the main channel, and then for each additional channel that a node serves. It prints the channels
 // that it had to skip, and returns the worst result.
 func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client) error) error {
-	all, err := x.Main.Channels(ctx)
+	all, err := x.Main.Channels().List(ctx)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 			PrintLine(x.Out, "channel    %s was skipped: %s", f.Name, reason.ChannelNotCreated)
 			continue
 		}
-		_, proved, err := x.Main.ChannelProof(ctx, f.Name)
+		_, proved, err := x.Main.Channels().Proof(ctx, f.Name)
 		if code, _ := reason.CodeOf(err); code == reason.UnknownChannel || code == reason.ReaderCredential || code == reason.NotAReader {
 			fmt.Fprintf(x.Out, "channel    %s was skipped: %s\n", f.Name, code)
 			continue
@@ -69,7 +69,7 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 			answers = append(answers, Exit(ExitUnknown))
 			continue
 		}
-		c, err := x.Main.Of(proved)
+		c, err := x.Main.Channels().Client(proved)
 		if err != nil {
 			return err
 		}

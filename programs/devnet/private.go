@@ -21,7 +21,7 @@ func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string
 	if err != nil {
 		return nil, err
 	}
-	set, rec, err := main.Members(ctx)
+	set, rec, err := main.Members().Latest(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func (e MemberChange) add(ctx context.Context, c *client.Client, next *ledger.Me
 	if err != nil {
 		return fmt.Errorf("organisation %q: %w", e.Add, err)
 	}
-	last, err := c.LastMemberNumber(ctx)
+	last, err := c.Members().LastNumber(ctx)
 	if err != nil {
 		return err
 	}

@@ -191,7 +191,7 @@ func (f *Encoder) delay(given *string) (ledger.Millis, error) {
 	if given != nil {
 		return duration(*given)
 	}
-	_, now, err := f.client.Members(f.ctx)
+	_, now, err := f.client.Members().Latest(f.ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -269,7 +269,7 @@ func findOrganisation(ctx context.Context, c *client.Client, name string) (id le
 
 // organisationID returns the verified id of the organisation with a short name.
 func organisationID(ctx context.Context, c *client.Client, name string) (ledger.OrgID, error) {
-	o, err := c.Organisation(ctx, name)
+	o, err := c.Registry().Organisation(ctx, name)
 	if err != nil {
 		return ledger.OrgID{}, err
 	}
@@ -317,7 +317,7 @@ func (form *ruleForm) encode(f *Encoder) ([]byte, error) {
 		}
 		a.Organisation = &scope.Organisation
 	}
-	history, err := f.client.Rules(f.ctx, scope)
+	history, err := f.client.Governance().Rules(f.ctx, scope)
 	if err != nil {
 		return nil, err
 	}

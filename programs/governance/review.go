@@ -20,7 +20,7 @@ func Pending(s wire.ProposalStatus) bool {
 // skips those that can no longer take effect.
 func EachProposal(ctx context.Context, c *client.Client, all bool, visit func(*wire.ProposalPage)) error {
 	for before := uint64(0); ; {
-		page, err := c.Proposals(ctx, before)
+		page, err := c.Governance().Proposals(ctx, before)
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func EachProposal(ctx context.Context, c *client.Client, all bool, visit func(*w
 			if before = listed.LogIndex; !all && !Pending(listed.Status) {
 				continue
 			}
-			verified, err := c.Proposal(ctx, listed.LogIndex)
+			verified, err := c.Governance().Proposal(ctx, listed.LogIndex)
 			if err != nil {
 				return err
 			}

@@ -26,7 +26,7 @@ type Directory struct {
 // LookUpKeys returns a directory of all organisations and of the given keys.
 func LookUpKeys(ctx context.Context, c *client.Client, ids []ledger.Hash) (d *Directory, err error) {
 	d = &Directory{keys: map[ledger.Hash]*record.RegisteredKey{}, devices: map[ledger.Hash]*client.Device{}}
-	if d.orgs, err = c.Organisations(ctx); err != nil {
+	if d.orgs, err = c.Registry().Organisations(ctx); err != nil {
 		return nil, err
 	}
 	d.records = map[string]string{}
@@ -34,7 +34,7 @@ func LookUpKeys(ctx context.Context, c *client.Client, ids []ledger.Hash) (d *Di
 		d.records[o.ID.String()] = o.Name
 	}
 	for _, id := range ids {
-		key, err := c.RegisteredKey(ctx, id)
+		key, err := c.Registry().Key(ctx, id)
 		if errors.Is(err, ledger.ErrNotFound) {
 			continue
 		}
@@ -61,7 +61,7 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 	if err != nil {
 		return nil, err
 	}
-	namespaces, err := c.Namespaces(ctx)
+	namespaces, err := c.Registry().Namespaces(ctx)
 	if err != nil {
 		return nil, err
 	}

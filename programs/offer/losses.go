@@ -28,7 +28,7 @@ func (h *Registry) lostNames(c *ledger.NamespaceChange) (lines []string, _ error
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
-	all, err := h.Client.Namespaces(h.Ctx)
+	all, err := h.Client.Registry().Namespaces(h.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 		}
 		endorsers = append(endorsers, keys...)
 	case len(ledger.Hash{}):
-		k, err := h.Client.RegisteredKey(h.Ctx, ledger.Hash(target))
+		k, err := h.Client.Registry().Key(h.Ctx, ledger.Hash(target))
 		if err != nil {
 			return nil, err
 		}

@@ -23,7 +23,7 @@ func (h *Registry) Organisations() (map[ledger.OrgID]*client.Organisation, error
 	if h.Orgs != nil {
 		return h.Orgs, nil
 	}
-	all, err := h.Client.Organisations(h.Ctx)
+	all, err := h.Client.Registry().Organisations(h.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (h *Registry) Organisation(name string) (*client.Organisation, error) {
 
 // Namespace finds an active namespace by TYPE:VALUE or by id.
 func (h *Registry) Namespace(name string) (*client.Namespace, error) {
-	all, err := h.Client.Namespaces(h.Ctx)
+	all, err := h.Client.Registry().Namespaces(h.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (h *Registry) Overlaps(body []byte) (lines []string, _ error) {
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
-	all, err := h.Client.Namespaces(h.Ctx)
+	all, err := h.Client.Registry().Namespaces(h.Ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ func (h *Registry) Serials() (out []serials, err error) {
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
-	all, err := h.Client.Namespaces(h.Ctx)
+	all, err := h.Client.Registry().Namespaces(h.Ctx)
 	for _, n := range all {
 		if n.Type == ledger.NamespaceSerial && n.Ended == 0 {
 			out = append(out, serials{id: n.ID.String(), Owner: n.Owner.String(), Prefix: n.Value, Changed: n.Changed})

@@ -193,7 +193,7 @@ func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate
 	registered, answered := false, false
 	for _, source := range c.env.Ledger.Sources() {
 		var all []client.Authority
-		all, err = source.Authorities(ctx)
+		all, err = source.Registry().Authorities(ctx)
 		answered = answered || err == nil
 		for _, a := range all {
 			if a.ID != ledger.Sum(cert.Raw) || a.Owner != c.env.Organisation.ID {

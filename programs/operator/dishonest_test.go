@@ -241,7 +241,7 @@ func TestDishonestNode(t *testing.T) {
 	t.Run("denied CA", func(t *testing.T) {
 		first := httptest.NewServer(http.HandlerFunc(empty))
 		defer first.Close()
-		_, err := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).EndorsingCA(ctx, ledger.Sum(issuer.Raw))
+		_, err := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw))
 		testkit.Check(t, err)
 	})
 

@@ -37,7 +37,7 @@ type registrar struct {
 }
 
 func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*registrar, error) {
-	orgs, err := c.Organisations(ctx)
+	orgs, err := c.Registry().Organisations(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*regist
 		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", ic.Organisation))
 	}
 	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, offer: ic.Offer, now: ic.Now}
-	if r.namespaces, err = c.Namespaces(ctx); err != nil {
+	if r.namespaces, err = c.Registry().Namespaces(ctx); err != nil {
 		return nil, err
 	}
 	r.namespaces = slices.DeleteFunc(r.namespaces, func(n client.Namespace) bool {
@@ -165,7 +165,7 @@ func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, ke
 		op.Namespaces = append(op.Namespaces, n.ID)
 	}
 	slices.SortFunc(op.Namespaces, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })
-	registered, err := r.client.Authorities(ctx)
+	registered, err := r.client.Registry().Authorities(ctx)
 	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
 		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && slices.Equal(a.Namespaces, op.Namespaces)
 	}) {
@@ -184,7 +184,7 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 	if err != nil {
 		return nil, err
 	}
-	known, err := r.client.RegisteredKey(ctx, signer.KeyID())
+	known, err := r.client.Registry().Key(ctx, signer.KeyID())
 	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
 		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
 	}

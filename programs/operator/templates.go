@@ -144,7 +144,7 @@ func checkVendor(ctx context.Context, env *component.Env, cas *foreign.Registry,
 	if ledger.ValidForeignName(vendor) {
 		return cas.Check(ctx, vendor)
 	}
-	_, err := env.Ledger.Organisation(ctx, vendor)
+	_, err := env.Ledger.Registry().Organisation(ctx, vendor)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return reason.New(reason.InventoryInvalid, "%.200s: the ledger has no organisation %.64q", position, vendor)
 	}
@@ -187,7 +187,7 @@ func deviceID(ctx context.Context, env *component.Env, device string) (ledger.Ha
 	if ledger.ValidForeignName(vendor) {
 		return ledger.Device(env.Organisation.ID, ledger.DeviceForeign, device), nil
 	}
-	org, err := env.Ledger.Organisation(ctx, vendor)
+	org, err := env.Ledger.Registry().Organisation(ctx, vendor)
 	if errors.Is(err, ledger.ErrNotFound) {
 		err = reason.New(reason.ClientNotPublished, "there is no organisation %q; name a device as VENDOR/SERIAL", vendor)
 	}

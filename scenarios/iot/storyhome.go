@@ -177,14 +177,14 @@ func publishIssued(s *scenarios.Stage, c *scenarios.Consortium, authority tls.Ce
 func registerCA(s *scenarios.Stage, c *scenarios.Consortium, org string, authority tls.Certificate) {
 	admins, err := c.Keys(org, "admin-*.key")
 	s.Check(err)
-	owner, _, err := c.Client.KeyOwner(s.Ctx, admins[0].KeyID())
+	owner, _, err := c.Client.Registry().KeyOwner(s.Ctx, admins[0].KeyID())
 	s.Check(err)
 	signer, _, err := input.SignerOf(keyOf(authority), nil)
 	s.Check(err)
 	op := ledger.CA{Owner: owner, Certificate: authority.Leaf.Raw, Alg: signer.Alg()}
 	op.Possession, err = signer.SignCOSE(ledger.CAMessage(owner, op.Certificate))
 	s.Check(err)
-	namespaces, err := c.Client.Namespaces(s.Ctx)
+	namespaces, err := c.Client.Registry().Namespaces(s.Ctx)
 	s.Check(err)
 	for _, n := range namespaces {
 		if n.Owner == owner {

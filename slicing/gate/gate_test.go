@@ -64,7 +64,7 @@ func TestTwoGates(t *testing.T) {
 	}
 	transfer := ledger.NamespaceChange{Action: ledger.TransferNamespace, Owner: &visited.ID,
 		Evidence: &ledger.Evidence{Method: ledger.MethodContract, Document: ledger.Hash{1}, Checked: ledger.MillisOf(time.Now())}}
-	for _, n := range testkit.Must(net.Client.Namespaces(ctx)) {
+	for _, n := range testkit.Must(net.Client.Registry().Namespaces(ctx)) {
 		if n.Owner == home.ID && n.Type == ledger.NamespacePLMN {
 			transfer.Namespace = n.ID
 		}

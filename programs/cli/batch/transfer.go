@@ -185,7 +185,7 @@ func (a *accepting) run(r *report, f *os.File) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.Name(), err)
 	}
-	to, err := c.OrganisationOf(ctx, offers.To)
+	to, err := c.Registry().OrganisationOf(ctx, offers.To)
 	if err != nil {
 		return err
 	}

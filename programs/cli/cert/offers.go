@@ -74,7 +74,7 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 	}
 	s.Keys = append([]ledger.Signer{p.Signer}, p.Countersigners...)
 	var parties []ledger.OrgID
-	if key, err := p.Client.RegisteredKey(s.Ctx, p.Signer.KeyID()); err == nil {
+	if key, err := p.Client.Registry().Key(s.Ctx, p.Signer.KeyID()); err == nil {
 		parties = append(parties, key.Owner)
 	} else if !errors.Is(err, ledger.ErrNotFound) {
 		return err

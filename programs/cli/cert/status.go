@@ -218,7 +218,7 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 	j.Published, j.Status = cli.ShowPublished(p.Found.Published), cli.ShowStatus(p.Found.Published, st.VerifiedStatus)
 	out := cli.TextOut(q.out, q.json)
 	if owner := p.Found.Effects.Owner; owner != nil && !q.json {
-		if org, err := q.c.OrganisationOf(ctx, *owner); err == nil { // If the lookup fails, the id is printed.
+		if org, err := q.c.Registry().OrganisationOf(ctx, *owner); err == nil { // If the lookup fails, the id is printed.
 			j.Published.OwnerName = org.Name
 		}
 	}

@@ -181,7 +181,7 @@ func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key 
 			return id, nil // The certificate's own key signs, so no node needs to be asked about it.
 		}
 	}
-	if _, err := c.EndorsingKey(ctx, key.KeyID()); err == nil {
+	if _, err := c.Registry().EndorsingKey(ctx, key.KeyID()); err == nil {
 		raw, err := input.ReadCertificate(issuer)
 		id := ledger.Sum(raw)
 		return &id, err

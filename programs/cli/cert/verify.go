@@ -128,7 +128,7 @@ func fetchDevice(cmd *cobra.Command, trust *verify.Trust, nodes []string, name s
 		return nil, nil, "", err
 	}
 	if id := found.Effects.Owner; id != nil {
-		if org, err := c.OrganisationOf(cmd.Context(), *id); err == nil { // If the lookup fails, the id is printed.
+		if org, err := c.Registry().OrganisationOf(cmd.Context(), *id); err == nil { // If the lookup fails, the id is printed.
 			owner = org.Name
 		}
 	}

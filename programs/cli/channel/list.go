@@ -20,7 +20,7 @@ announced it. Until then it is unverified. The node reports, unverified, that th
 		Example: "  quorate channel list --node http://127.0.0.1:8440 --policy q/policy",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
-		all, err := c.Channels(cmd.Context())
+		all, err := c.Channels().List(cmd.Context())
 		rows := []object{}
 		for _, f := range all {
 			row := object{"name": f.Name, "channel": fmt.Sprintf("%x", f.ID), "members": f.Members, "verified": f.Proved}
@@ -52,7 +52,7 @@ At least one --node must serve the main channel, and at least one the additional
 	}
 	cmd.Flags().StringVar(&out, "out", "", "file to write")
 	return cli.Query(cli.Require(cmd, "out"), new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) (*cli.Summary, error) {
-		raw, f, err := c.ChannelProof(cmd.Context(), a[0])
+		raw, f, err := c.Channels().Proof(cmd.Context(), a[0])
 		if err != nil {
 			return nil, err
 		}

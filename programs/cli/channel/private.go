@@ -62,7 +62,7 @@ func announcedChannel(ctx context.Context, main *client.Client, block string) (*
 	if err != nil {
 		return nil, err
 	}
-	all, err := main.Channels(ctx)
+	all, err := main.Channels().List(ctx)
 	if err == nil && !slices.ContainsFunc(all, func(f client.ChannelInfo) bool {
 		return f.Proved && f.ID == c.ID && f.Name == c.Name && f.Genesis == ledger.Sum(c.GenesisBlock) && slices.Equal(f.Members, c.Set.Names())
 	}) {

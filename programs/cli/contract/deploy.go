@@ -86,12 +86,12 @@ func checkTests(notes io.Writer, file string, source []byte) error {
 func propose(s *signing.Session, name string, source []byte, parameters map[string]any) (uint64, error) {
 	org, err := s.Owner()
 	if code, _ := reason.CodeOf(err); code == reason.NotAuthorised && !s.Offering() {
-		return s.Client.Deploy(s.Ctx, name, source, parameters, s.Keys...)
+		return s.Client.Contracts().Deploy(s.Ctx, name, source, parameters, s.Keys...)
 	}
 	if err != nil {
 		return 0, err
 	}
-	parts, proposal, err := s.Client.Deployment(s.Ctx, name, source, parameters)
+	parts, proposal, err := s.Client.Contracts().Deployment(s.Ctx, name, source, parameters)
 	if err != nil {
 		return 0, err
 	}
@@ -128,7 +128,7 @@ func newPause() *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
-		proposal, err := c.Pause(cmd.Context(), args[0], !resume, keys...)
+		proposal, err := c.Contracts().Pause(cmd.Context(), args[0], !resume, keys...)
 		if err != nil {
 			return nil, err
 		}
@@ -138,7 +138,7 @@ func newPause() *cobra.Command {
 
 // describeProposal says how far a proposal has come, and what the members do next.
 func describeProposal(ctx context.Context, c *client.Client, index uint64) (*cli.Summary, error) {
-	page, err := c.Proposal(ctx, index)
+	page, err := c.Governance().Proposal(ctx, index)
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ import (
 func newList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the deployed contracts", Example: "  quorate contract list"}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]wire.Contract, error) {
-		return c.Contracts(cmd.Context())
+		return c.Contracts().List(cmd.Context())
 	}, cli.Rows([]string{"NAME", "VERSION", "STATUS", "LOG INDEX"}, func(c wire.Contract) []any { return []any{c.Name, c.Version, status(&c), c.LogIndex} }))
 }
 
@@ -43,7 +43,7 @@ func newShow() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&source, "text", false, "print only the source text")
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*wire.Contract, error) {
-		return c.Contract(cmd.Context(), args[0])
+		return c.Contracts().Contract(cmd.Context(), args[0])
 	}, func(w io.Writer, c *wire.Contract) error {
 		if source {
 			cli.PrintSource(w, "", c.Source)
@@ -98,7 +98,7 @@ one on each line. With --limit or --after, only one page is printed, together wi
 			return err
 		}
 		if query.Paged && page == (contract.Page{}) {
-			for item, err := range s.client.QueryAll(cmd.Context(), args[0], args[1], arguments) {
+			for item, err := range s.client.Contracts().QueryAll(cmd.Context(), args[0], args[1], arguments) {
 				if err == nil {
 					err = s.emit(cli.Summarise(toJSON(item), "%s", toJSON(item)))
 				}
@@ -108,7 +108,7 @@ one on each line. With --limit or --after, only one page is printed, together wi
 			}
 			return nil
 		}
-		result, next, err := s.client.Query(cmd.Context(), args[0], args[1], arguments, page)
+		result, next, err := s.client.Contracts().Query(cmd.Context(), args[0], args[1], arguments, page)
 		if err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func newGet() *cobra.Command {
 	}
 	cmd.Flags().Duration("max-age", 5*time.Minute, "how old the proof that the value is current may be")
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
-		v, err := c.Get(cmd.Context(), args[0], args[1])
+		v, err := c.Contracts().Get(cmd.Context(), args[0], args[1])
 		if err != nil {
 			return nil, err
 		}
@@ -157,9 +157,9 @@ func newHistory() *cobra.Command {
 			return nil, input.Usage(errors.New("give either a key or --business"))
 		}
 		if business != "" {
-			return collect(c.BusinessHistory(cmd.Context(), args[0], business))
+			return collect(c.Contracts().BusinessHistory(cmd.Context(), args[0], business))
 		}
-		return collect(c.KeyHistory(cmd.Context(), args[0], args[1]))
+		return collect(c.Contracts().KeyHistory(cmd.Context(), args[0], args[1]))
 	}, func(w io.Writer, events []wire.Event) error {
 		if business == "" {
 			return cli.Rows([]string{"LOG INDEX", "TIME", "VALUE"}, func(e wire.Event) []any {
@@ -186,7 +186,7 @@ To resume, give --from-index the index after that of the last entry that you hav
 	cmd.Flags().Uint64Var(&from, "from-index", 0, "the index of the first entry to read")
 	cmd.Flags().BoolVar(&wait, "follow", false, "wait for new events until interrupted")
 	return streaming(cmd, func(s *session, args []string) error {
-		if _, err := s.client.Contract(cmd.Context(), args[0]); err != nil {
+		if _, err := s.client.Contracts().Contract(cmd.Context(), args[0]); err != nil {
 			return err
 		}
 		var failed error // to print

@@ -49,10 +49,10 @@ reported by the node and is not verified.`,
 			}
 			key = &id
 		}
-		if _, err := c.Contract(ctx, args[0]); err != nil {
+		if _, err := c.Contracts().Contract(ctx, args[0]); err != nil {
 			return nil, err
 		}
-		list, err := c.Appointments(ctx, args[0], key)
+		list, err := c.Contracts().Appointments(ctx, args[0], key)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 	if err != nil {
 		return err
 	}
-	if a.Organisation, _, err = s.Client.KeyOwner(s.Ctx, first); err != nil {
+	if a.Organisation, _, err = s.Client.Registry().KeyOwner(s.Ctx, first); err != nil {
 		return err
 	}
 	var bodies [][]byte

@@ -40,7 +40,7 @@ func sealing[T any](cmd *cobra.Command, run func(ctx context.Context, c *sealedv
 
 // listSealed returns the items of a query of the contract for sealed values.
 func listSealed[T any](ctx context.Context, c *client.Client, query string, arguments map[string]any) (items []T, err error) {
-	values, err := collect(c.QueryAll(ctx, sealedvalue.Contract, query, arguments))
+	values, err := collect(c.Contracts().QueryAll(ctx, sealedvalue.Contract, query, arguments))
 	if err == nil {
 		err = json.Unmarshal(toJSON(values), &items)
 	}

@@ -35,7 +35,7 @@ func (d *demo) transfer() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	to, err := d.client.RegisteredKey(d.ctx, operator[0].KeyID())
+	to, err := d.client.Registry().Key(d.ctx, operator[0].KeyID())
 	if err != nil {
 		return "", err
 	}

@@ -53,7 +53,7 @@ Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
 }
 
 func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) {
-	set, _, err := s.Client.Members(s.Ctx)
+	set, _, err := s.Client.Members().Latest(s.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func (s *session) quarantined([]string) ([]shownQuarantine, error) {
 		}
 		row, org := shownQuarantine{LogIndex: q.LogIndex}, fmt.Sprintf("%x", rec.Key)
 		if len(rec.Key) == len(ledger.Hash{}) {
-			key, err := s.client.RegisteredKey(ctx, ledger.Hash(rec.Key))
+			key, err := s.client.Registry().Key(ctx, ledger.Hash(rec.Key))
 			if err != nil {
 				return nil, err
 			}

@@ -103,7 +103,7 @@ The fingerprint is that of a trust policy that is issued now.`,
 		Example: "  quorate gov member list --node http://127.0.0.1:8440 --policy q/policy",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*governance.MemberSet, error) {
-		set, epoch, err := c.CurrentMembers(cmd.Context())
+		set, epoch, err := c.Members().Current(cmd.Context())
 		if err != nil {
 			return nil, err
 		}

@@ -133,7 +133,7 @@ func (s *session) showSource(w io.Writer, d *ledger.Deploy, pending bool) error 
 	if len(d.Parts) == 0 {
 		return nil
 	}
-	source, err := s.client.ContractSource(s.cmd.Context(), d.Parts)
+	source, err := s.client.Contracts().Source(s.cmd.Context(), d.Parts)
 	if err != nil {
 		return fmt.Errorf("reading the source of contract %s: %w", d.Name, err)
 	}
@@ -161,7 +161,7 @@ type contractReview struct {
 // difference describes how a deployment differs from the version that the node reports as current. The results
 // are empty for a new contract.
 func (s *session) difference(d *ledger.Deploy, source []byte) (notes, diff string, err error) {
-	now, err := s.client.Contract(s.cmd.Context(), d.Name)
+	now, err := s.client.Contracts().Contract(s.cmd.Context(), d.Name)
 	if code, _ := reason.CodeOf(err); code == reason.UnknownContract && d.Version == 1 {
 		return "", "", nil
 	}

@@ -79,7 +79,7 @@ later rule has replaced it.`,
 			}
 			scopes = append(scopes, scope)
 		}
-		history, err := c.Rules(cmd.Context(), scopes...)
+		history, err := c.Governance().Rules(cmd.Context(), scopes...)
 		if err != nil {
 			return nil, err
 		}
@@ -144,7 +144,7 @@ show. The exit code is 0 if they are identical and 1 if they differ.`,
 		if err != nil {
 			return nil, err
 		}
-		history, err := c.Rules(cmd.Context(), scope)
+		history, err := c.Governance().Rules(cmd.Context(), scope)
 		if err != nil {
 			return nil, err
 		}

@@ -183,7 +183,7 @@ func printRefusals(w io.Writer, found []replay.Refusal) error {
 func ruleChange(ctx context.Context, c *client.Client, r *ledger.RuleChange) string {
 	before := ""
 	if r.Replaces != nil {
-		history, err := c.Rules(ctx)
+		history, err := c.Governance().Rules(ctx)
 		if err != nil {
 			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
 		}

@@ -79,13 +79,13 @@ func (w onlyWarnings) Write(p []byte) (int, error) {
 
 // loadMembers fetches the member set and the channel's parameters.
 func (s *session) loadMembers() (err error) {
-	s.set, s.channel, err = s.client.Members(s.cmd.Context())
+	s.set, s.channel, err = s.client.Members().Latest(s.cmd.Context())
 	return err
 }
 
 // loadProposal fetches and verifies the proposal at a log index, and calls loadMembers.
 func (s *session) loadProposal(index uint64) (*wire.ProposalPage, error) {
-	p, err := s.client.Proposal(s.cmd.Context(), index)
+	p, err := s.client.Governance().Proposal(s.cmd.Context(), index)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.UnknownProposal, "the node has no proposal at log index %d; if the proposal is new, retry or use another node", index)
 	}
@@ -192,14 +192,14 @@ func (n *namer) lookUp(id string) (string, error) {
 	if raw.IsZero() {
 		return governance.UnregisteredKeys, nil
 	}
-	org, err := n.client.OrganisationOf(n.ctx, raw)
+	org, err := n.client.Registry().OrganisationOf(n.ctx, raw)
 	if err == nil {
 		return org.Name, nil
 	}
 	if !errors.Is(err, ledger.ErrNotFound) {
 		return "", err
 	}
-	all, err := n.client.Namespaces(n.ctx)
+	all, err := n.client.Registry().Namespaces(n.ctx)
 	if i := slices.IndexFunc(all, func(x client.Namespace) bool { return x.ID == raw }); err == nil && i >= 0 {
 		return fmt.Sprintf("%s:%s", ledger.NamespaceTypeName(all[i].Type), cli.Printable(all[i].Value)), nil
 	}

@@ -77,7 +77,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if err != nil {
 		return nil, err
 	}
-	if p, err = s.client.Proposal(s.cmd.Context(), index); err != nil {
+	if p, err = s.client.Governance().Proposal(s.cmd.Context(), index); err != nil {
 		return nil, err
 	}
 	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(described),
@@ -87,7 +87,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 
 // currentMembers returns the member set that the latest verified block names.
 func (s *session) currentMembers() (*ledger.MemberSet, error) {
-	set, _, err := s.client.CurrentMembers(s.cmd.Context())
+	set, _, err := s.client.Members().Current(s.cmd.Context())
 	return set, err
 }
 
@@ -99,7 +99,7 @@ func (s *session) explainLateVote(body []byte, code reason.Code) string {
 	if !ok || code != reason.ProposalDecided {
 		return ""
 	}
-	p, err := s.client.Proposal(s.cmd.Context(), vote.Proposal)
+	p, err := s.client.Governance().Proposal(s.cmd.Context(), vote.Proposal)
 	if err != nil {
 		return ""
 	}

@@ -143,7 +143,7 @@ func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err
 	if op.Owner, err = s.Owner(); err != nil {
 		return op, err
 	}
-	all, err := s.Client.Namespaces(s.Ctx)
+	all, err := s.Client.Registry().Namespaces(s.Ctx)
 	if err != nil {
 		return op, err
 	}
@@ -160,7 +160,7 @@ func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err
 // identifier returns what identifies the CA's devices. serials are the CA's serial namespaces.
 func (f *caForm) identifier(s *signing.Session, certificate ledger.Hash, serials []client.Namespace) (ledger.Identifier, error) {
 	if f.deviceID == "" && f.prefix == "" {
-		registered, err := s.Client.Authorities(s.Ctx)
+		registered, err := s.Client.Registry().Authorities(s.Ctx)
 		if i := slices.IndexFunc(registered, func(a client.Authority) bool { return a.ID == certificate }); i >= 0 {
 			return registered[i].Identifier, nil
 		}

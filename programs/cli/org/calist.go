@@ -40,11 +40,11 @@ type listedCA struct {
 }
 
 func listCAs(l *selection) (rows []row, _ error) {
-	namespaces, err := l.Client.Namespaces(l.Ctx)
+	namespaces, err := l.Client.Registry().Namespaces(l.Ctx)
 	if err != nil {
 		return nil, err
 	}
-	all, err := l.Client.Authorities(l.Ctx)
+	all, err := l.Client.Registry().Authorities(l.Ctx)
 	if err != nil {
 		return nil, err
 	}

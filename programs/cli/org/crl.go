@@ -85,7 +85,7 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 	if err != nil {
 		return err
 	}
-	if _, err := nodes.EndorsingCA(ctx, ledger.Sum(issuer.Raw)); errors.Is(err, ledger.ErrNotFound) {
+	if _, err := nodes.Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw)); errors.Is(err, ledger.ErrNotFound) {
 		return reason.New(reason.CANotUsable, "%s is not registered; run quorate org ca register first", file)
 	} else if err != nil {
 		return err

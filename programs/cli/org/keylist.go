@@ -68,11 +68,11 @@ func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
 }
 
 func listKeys(l *selection) (rows []row, _ error) {
-	namespaces, err := l.Client.Namespaces(l.Ctx)
+	namespaces, err := l.Client.Registry().Namespaces(l.Ctx)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := l.Client.LineKeys(l.Ctx)
+	keys, err := l.Client.Registry().LineKeys(l.Ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (l *selection) keyNotes(k *client.LineKey, x *listedKey) (notes []string) {
 
 // readCalls stores in x what a service key may call now, and also returns that as text.
 func (l *selection) readCalls(k *client.LineKey, x *listedKey) ([]string, error) {
-	rights, err := l.Client.CallRights(l.Ctx, k.ID)
+	rights, err := l.Client.Contracts().CallRights(l.Ctx, k.ID)
 	if err != nil {
 		return nil, fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
 	}

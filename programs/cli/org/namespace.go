@@ -31,7 +31,7 @@ type listedNamespace struct {
 }
 
 func listNamespaces(l *selection) (rows []row, _ error) {
-	all, err := l.Client.Namespaces(l.Ctx)
+	all, err := l.Client.Registry().Namespaces(l.Ctx)
 	if err != nil {
 		return nil, err
 	}

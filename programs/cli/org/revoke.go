@@ -22,7 +22,7 @@ func registeredTarget(parse func(name string) (ledger.Hash, error)) revocationTa
 		if err != nil || !s.Offering() {
 			return id[:], nil, err
 		}
-		key, err := s.Client.RegisteredKey(s.Ctx, id)
+		key, err := s.Client.Registry().Key(s.Ctx, id)
 		if errors.Is(err, ledger.ErrNotFound) {
 			return nil, nil, reason.New(reason.UnknownTarget, "%s is not registered", name)
 		}

@@ -27,7 +27,7 @@ func (f *keyForm) grantService(s *signing.Session, key *ledger.LineKey, warnings
 	if key.Rights&ledger.RightCall != 0 && len(key.Calls) == 0 {
 		fmt.Fprintln(warnings, "warning: the key can call no contract until quorate org key update --call names one")
 	}
-	return warnOfUnknownCalls(s.Ctx, warnings, s.Client.Contract, f.calls)
+	return warnOfUnknownCalls(s.Ctx, warnings, s.Client.Contracts().Contract, f.calls)
 }
 
 const callHelp = "a contract that a service key may call, as CONTRACT or CONTRACT:COMMAND,COMMAND; may be repeated"
@@ -106,7 +106,7 @@ A contract may also require a role, which "quorate contract appoint" gives. The 
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contract, calls); err != nil {
+		if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contracts().Contract, calls); err != nil {
 			return nil, err
 		}
 		return changeCallRights(s, key, changes)
@@ -136,7 +136,7 @@ func callRightChanges(key ledger.Hash, calls, removed []string) (bodies [][]byte
 
 // changeCallRights submits changes of a key's rights, all or none.
 func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte) (*cli.Summary, error) {
-	owner, _, err := s.Client.KeyOwner(s.Ctx, key)
+	owner, _, err := s.Client.Registry().KeyOwner(s.Ctx, key)
 	if err != nil {
 		return nil, err
 	}

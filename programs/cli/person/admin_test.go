@@ -200,7 +200,7 @@ func testLeak(a *adminTest) {
 		}
 		for contract, name := range map[string]string{credential.Contract: "op-one", match.Contract: "member/op-one"} {
 			var record struct{ Key, Keys any }
-			a.expect("decoding", json.Unmarshal(testkit.Must(json.Marshal(testkit.Must(a.Client.Get(ctx, contract, name)).Value)), &record), reason.Accepted)
+			a.expect("decoding", json.Unmarshal(testkit.Must(json.Marshal(testkit.Must(a.Client.Contracts().Get(ctx, contract, name)).Value)), &record), reason.Accepted)
 			keys = append(keys, fmt.Sprint(record.Key, record.Keys))
 		}
 		return keys

@@ -55,7 +55,7 @@ func TestMatch(t *testing.T) {
 	one(0, "op-two 7 0 10000", "person", "match", "publish")
 	two(0, "does not exchange", "person", "match", "leave")
 	var counts []string
-	for c, err := range p.Client.QueryAll(t.Context(), match.Contract, "counts", map[string]any{}) {
+	for c, err := range p.Client.Contracts().QueryAll(t.Context(), match.Contract, "counts", map[string]any{}) {
 		p.expect("reading the counts", err, reason.Accepted)
 		counts = append(counts, fmt.Sprint(c))
 	}

@@ -143,7 +143,7 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 		Key: ledger.Hash(shown.Key), Withdraw: true}, s.Admins(s.t, "op-two")...)
 
 	s.approve(0, "op-one approved", request, "op-one", "admin-1.key", "admin-2.key")
-	if roles, _, err := s.Client.Query(s.t.Context(), disclosure.Contract, "spent", map[string]any{"key": shown.Key, "operator": "op-one"},
+	if roles, _, err := s.Client.Contracts().Query(s.t.Context(), disclosure.Contract, "spent", map[string]any{"key": shown.Key, "operator": "op-one"},
 		contract.Page{}); err != nil || len(roles.([]any)) > 0 {
 		s.t.Errorf("the appointment for the first request is left: %v, %v", roles, err)
 	}
@@ -171,7 +171,7 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	if !bytes.HasPrefix(answer.Encrypted, []byte("age-encryption.org/v1")) || bytes.Contains(answer.Encrypted, []byte(erin)) {
 		s.t.Errorf("the answer is %q", answer.Encrypted)
 	}
-	for event, err := range s.Client.KeyHistory(s.t.Context(), disclosure.Contract, "request/"+shown.ID) {
+	for event, err := range s.Client.Contracts().KeyHistory(s.t.Context(), disclosure.Contract, "request/"+shown.ID) {
 		if id := testkit.Must(login.PersonID(s.did)); err != nil || bytes.Contains(event.Entry, []byte(id)) {
 			s.t.Errorf("entry %d of the request names the person: %v", event.LogIndex, err)
 		}

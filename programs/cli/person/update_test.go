@@ -59,7 +59,7 @@ func testRanges(p *personTest) {
 	service := numbers.New(numbers.Config{DB: env.DB, Secrets: env.Secrets, Now: time.Now, Ledger: registry.New(registry.Config{
 		Client: env.Ledger, Signer: env.ServiceKey, Operator: "op-one", Contracts: []string{numbers.Contract}, Mirror: env.Mirror})})
 	record := func(namespaces []client.Namespace) {
-		p.expect("recording", service.RecordRanges(ctx, namespaces, testkit.Must(p.Client.Organisations(ctx))), reason.Accepted)
+		p.expect("recording", service.RecordRanges(ctx, namespaces, testkit.Must(p.Client.Registry().Organisations(ctx))), reason.Accepted)
 	}
 	vote := func(operation string) []client.Namespace {
 		p.expect("writing", os.WriteFile(p.file("proposal.json"), []byte(`{"operations": [`+operation+`]}`), 0o600), reason.Accepted)
@@ -67,7 +67,7 @@ func testRanges(p *personTest) {
 			"--node", p.Nodes[0], "--policy", p.Policy, "--signer", filepath.Join(p.Dir, "orgs", "ca-a", "governance.key")); code != 0 {
 			p.t.Fatal(out)
 		}
-		namespaces := testkit.Must(p.Client.Namespaces(ctx))
+		namespaces := testkit.Must(p.Client.Registry().Namespaces(ctx))
 		record(namespaces)
 		return namespaces
 	}

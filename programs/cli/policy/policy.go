@@ -72,7 +72,7 @@ quorate policy fetch.`,
 				return nil, err
 			}
 		}
-		now, err := c.Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
+		now, err := c.Members().Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
 		if err != nil {
 			return nil, err
 		}

@@ -40,7 +40,7 @@ the member keeps that key. GnuTLS needs the current certificate.`,
 	cmd.Flags().StringVar(&out, "out", "", "PEM file to write")
 	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	return cli.Query(cli.Require(cmd, "out"), &r, func(cmd *cobra.Command, c *client.Client, _ []string) ([]shownResponder, error) {
-		now, err := c.Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
+		now, err := c.Members().Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
 		if err != nil {
 			return nil, err
 		}

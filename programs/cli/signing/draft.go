@@ -58,7 +58,7 @@ func (m *MainChannel) Read() (*member.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := c.Membership(m.Cmd.Context(), time.Hour, trustpolicy.CommandWait)
+	now, err := c.Members().Membership(m.Cmd.Context(), time.Hour, trustpolicy.CommandWait)
 	if err != nil {
 		return nil, err
 	}

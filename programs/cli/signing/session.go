@@ -164,7 +164,7 @@ func (s *Session) Recipient(name string, serviceKey bool) (ledger.OrgID, error) 
 }
 
 func (s *Session) addServiceKey(org ledger.OrgID, name string) error {
-	keys, err := s.Client.LineKeys(s.Ctx)
+	keys, err := s.Client.Registry().LineKeys(s.Ctx)
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (s *Session) Owner() (ledger.OrgID, error) {
 	if err != nil {
 		return ledger.OrgID{}, err
 	}
-	key, err := s.Client.RegisteredKey(s.Ctx, id)
+	key, err := s.Client.Registry().Key(s.Ctx, id)
 	switch {
 	case errors.Is(err, ledger.ErrNotFound), err == nil && key.Role != record.KeyRoleAdmin:
 		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "key %x is not an admin key of any organisation", id)

@@ -66,14 +66,14 @@ func KeyID(t testing.TB, key crypto.Signer) ledger.Hash {
 // Deploy installs or upgrades a contract by the vote of all members, and lets every service.key call it.
 func (n *Net) Deploy(t testing.TB, name, source string, parameters map[string]any) {
 	t.Helper()
-	_, err := n.Client.Deploy(t.Context(), name, []byte(source), parameters, n.Governors(t)...)
+	_, err := n.Client.Contracts().Deploy(t.Context(), name, []byte(source), parameters, n.Governors(t)...)
 	testkit.Check(t, err)
 	files, err := filepath.Glob(filepath.Join(n.Dir, "orgs", "*", "service.key"))
 	testkit.Check(t, err)
 	for _, file := range files {
 		org := filepath.Base(filepath.Dir(file))
 		key := n.Signer(t, org, "service.key").KeyID()
-		testkit.Check(t, n.Client.AllowCalls(t.Context(), key, ledger.CallRight{Contract: name}, n.AdminKeys(t, org)...))
+		testkit.Check(t, n.Client.Contracts().AllowCalls(t.Context(), key, ledger.CallRight{Contract: name}, n.AdminKeys(t, org)...))
 	}
 }
 
@@ -81,7 +81,7 @@ func (n *Net) Deploy(t testing.TB, name, source string, parameters map[string]an
 func (n *Net) Appoint(t testing.TB, org, contract string, key crypto.Signer, role, scope string) {
 	t.Helper()
 	appointment := ledger.Appoint{Contract: contract, Key: KeyID(t, key), Role: role, Scope: scope}
-	testkit.Check(t, n.Client.Appoint(t.Context(), []ledger.Appoint{appointment}, n.AdminKeys(t, org)...))
+	testkit.Check(t, n.Client.Contracts().Appoint(t.Context(), []ledger.Appoint{appointment}, n.AdminKeys(t, org)...))
 }
 
 // Caller returns a caller that submits with an organisation's service key.

@@ -31,10 +31,10 @@ func (n *Net) PublishUnproven(t testing.TB, vendor, profileName, serial string, 
 			t.Fatalf("publishing %s: %s", serial, code)
 		}
 	}
-	owner, _, err := n.Client.KeyOwner(ctx, admins[0].KeyID())
+	owner, _, err := n.Client.Registry().KeyOwner(ctx, admins[0].KeyID())
 	testkit.Check(t, err)
 	line := n.Signer(t, vendor, "line.key")
-	registered, err := n.Client.RegisteredKey(ctx, line.KeyID())
+	registered, err := n.Client.Registry().Key(ctx, line.KeyID())
 	testkit.Check(t, err)
 
 	now, caKey := time.Now().Add(-time.Minute), ledgertest.WithoutGenesis(0).Key(serial)
@@ -54,7 +54,7 @@ func (n *Net) PublishUnproven(t testing.TB, vendor, profileName, serial string, 
 	testkit.Check(t, err)
 	if holder != "" {
 		takers := n.AdminKeys(t, holder)
-		to, _, err := n.Client.KeyOwner(ctx, takers[0].KeyID())
+		to, _, err := n.Client.Registry().KeyOwner(ctx, takers[0].KeyID())
 		testkit.Check(t, err)
 		operate(ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: device.Key, Previous: device.LastEvent, To: to}), append(admins, takers...)...)
 	}

@@ -141,7 +141,7 @@ func (l *launcher) operators(ctx context.Context) ([]client.Organisation, uint64
 	if err != nil {
 		return nil, 0, err
 	}
-	orgs, err := c.Organisations(ctx)
+	orgs, err := c.Registry().Organisations(ctx)
 	slices.SortFunc(orgs, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
 	return slices.DeleteFunc(orgs, func(o client.Organisation) bool {
 		_, err := os.Stat(l.keyFile(o.Name, "service.key"))

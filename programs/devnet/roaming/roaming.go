@@ -58,10 +58,10 @@ func (o *Operator) setUp(ctx context.Context, dir string, c *client.Client) (err
 	if o.service, _, err = input.SignerOf(o.Key, nil); err != nil {
 		return err
 	}
-	if o.ID, _, err = c.KeyOwner(ctx, o.service.KeyID()); err != nil {
+	if o.ID, _, err = c.Registry().KeyOwner(ctx, o.service.KeyID()); err != nil {
 		return err
 	}
-	err = c.Appoint(ctx, []ledger.Appoint{
+	err = c.Contracts().Appoint(ctx, []ledger.Appoint{
 		{Contract: slicing.Name, Key: o.service.KeyID(), Role: slicing.RoleAnchor},
 		{Contract: slicing.Name, Key: o.service.KeyID(), Role: slicing.RoleLink},
 	}, o.Admins...)
@@ -110,7 +110,7 @@ func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
 	if registration.Possession, err = signer.SignCOSE(ledger.CAMessage(o.ID, o.Chain[0].Raw)); err != nil {
 		return err
 	}
-	namespaces, err := o.Client.Namespaces(ctx)
+	namespaces, err := o.Client.Registry().Namespaces(ctx)
 	if err != nil {
 		return err
 	}

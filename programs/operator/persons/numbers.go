@@ -23,8 +23,8 @@ func (c *Component) mountNumbers(env *component.Env) {
 	env.Go(func(ctx context.Context) {
 		daemon.Every(ctx, env.Logger, "record the number ranges", time.Minute, func(ctx context.Context) error {
 			defer tried.Store(true)
-			namespaces, err1 := env.Ledger.Namespaces(ctx)
-			organisations, err2 := env.Ledger.Organisations(ctx)
+			namespaces, err1 := env.Ledger.Registry().Namespaces(ctx)
+			organisations, err2 := env.Ledger.Registry().Organisations(ctx)
 			if err := cmp.Or(err1, err2, c.Ledger.Refresh(ctx)); err != nil {
 				return err
 			}

@@ -190,7 +190,7 @@ func approve(s *signing.Session, r *disclosure.Request) (operator string, index 
 	if err != nil {
 		return "", 0, err
 	}
-	id, operator, err := s.Client.KeyOwner(s.Ctx, key)
+	id, operator, err := s.Client.Registry().KeyOwner(s.Ctx, key)
 	if err != nil {
 		return "", 0, err
 	}

@@ -7,16 +7,27 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // maxAnswer limits the size of a response body. It is ample for 1,024 receipts.
 const maxAnswer = 32 << 20
+
+// A transport sends requests to a channel's nodes, and chooses which node to ask. It verifies no response.
+type transport struct {
+	cfg     Config
+	members *memberState // its trust policy decides which kind of proofs to ask for
+	nodes   *failover.Nodes
+	doubts  atomic.Int64 // calls that are looking for a better answer than one that failed verification
+}
 
 // A request is an HTTP request that any node can answer.
 type request struct {
@@ -30,33 +41,33 @@ type request struct {
 	attestable bool
 }
 
-func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
-	data, err := c.do(ctx, http.MethodGet, path, "", nil)
+func (t *transport) get(ctx context.Context, path string) ([]byte, error) {
+	data, err := t.do(ctx, http.MethodGet, path, "", nil)
 	return data, translate(err)
 }
 
-func (c *Client) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
-	return c.ask(ctx, request{method: method, path: path, contentType: contentType, body: body})
+func (t *transport) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
+	return t.ask(ctx, request{method: method, path: path, contentType: contentType, body: body})
 }
 
 // post sends a CBOR body that the node answers only when its result is final.
-func (c *Client) post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	return c.ask(ctx, request{method: http.MethodPost, path: path, contentType: "application/cbor", body: body, takes: failover.Long})
+func (t *transport) post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	return t.ask(ctx, request{method: http.MethodPost, path: path, contentType: "application/cbor", body: body, takes: failover.Long})
 }
 
 // ask sends a request to the nodes by the rule of package failover, until one succeeds or rejects it conclusively. It
 // tries the next node after a network error, a 5xx or 429 status, or "not found", because a node may be a block behind.
 // The next request starts with the node that answered, so that the client reads its own writes.
-func (c *Client) ask(ctx context.Context, r request) ([]byte, error) {
+func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 	var failure error
-	for a := range failover.Ask(ctx, c.nodes, c.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
-		return c.send(ctx, c.cfg.Nodes[node], r)
+	for a := range failover.Ask(ctx, t.nodes, t.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
+		return t.send(ctx, t.cfg.Nodes[node], r)
 	}) {
 		if a.Err == nil && r.check != nil {
 			a.Err = r.check(a.Value)
 		}
 		if a.Err == nil {
-			c.nodes.Prefer(a.Node)
+			t.nodes.Prefer(a.Node)
 			return a.Value, nil
 		}
 		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
@@ -68,16 +79,16 @@ func (c *Client) ask(ctx context.Context, r request) ([]byte, error) {
 
 // prepare returns the extra time that each node gets for a request that takes a while. Silence says little during such
 // a request, so prepare first finds a live node with a cheap one, unless a node has just answered.
-func (c *Client) prepare(ctx context.Context, takes time.Duration) time.Duration {
-	if c.doubts.Load() > 0 {
+func (t *transport) prepare(ctx context.Context, takes time.Duration) time.Duration {
+	if t.doubts.Load() > 0 {
 		return max(takes, failover.Long)
 	}
-	if takes > 0 && len(c.cfg.Nodes) > 1 && !c.nodes.Alive() {
-		for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) ([]byte, error) {
-			return c.send(ctx, c.cfg.Nodes[node], request{method: http.MethodGet, path: c.v1("/checkpoint")})
+	if takes > 0 && len(t.cfg.Nodes) > 1 && !t.nodes.Alive() {
+		for a := range failover.Ask(ctx, t.nodes, 0, func(ctx context.Context, node int) ([]byte, error) {
+			return t.send(ctx, t.cfg.Nodes[node], request{method: http.MethodGet, path: t.v1("/checkpoint")})
 		}) {
 			if _, coded := reason.CodeOf(a.Err); a.Err == nil || coded {
-				c.nodes.Prefer(a.Node)
+				t.nodes.Prefer(a.Node)
 				break
 			}
 		}
@@ -86,7 +97,7 @@ func (c *Client) prepare(ctx context.Context, takes time.Duration) time.Duration
 }
 
 // send sends a request to one node.
-func (c *Client) send(ctx context.Context, node string, r request) ([]byte, error) {
+func (t *transport) send(ctx context.Context, node string, r request) ([]byte, error) {
 	attested := challenge(ctx, &r)
 	req, err := http.NewRequestWithContext(ctx, r.method, node+r.path, bytes.NewReader(r.body))
 	if err != nil {
@@ -95,8 +106,8 @@ func (c *Client) send(ctx context.Context, node string, r request) ([]byte, erro
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}
-	c.askForProofs(req)
-	resp, err := c.cfg.HTTP.Do(req)
+	t.askForProofs(req)
+	resp, err := t.cfg.HTTP.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -189,3 +200,16 @@ func translate(err error) error {
 	}
 	return err
 }
+
+func (t *transport) v1(format string, args ...any) string {
+	return "/v1/" + url.PathEscape(t.cfg.Channel) + fmt.Sprintf(format, args...)
+}
+
+// askForProofs makes a request ask for the kind of proofs that the trust policy accepts.
+func (t *transport) askForProofs(r *http.Request) {
+	if trust := t.members.known.Load(); trust != nil && trust.File().PostQuantum() {
+		r.Header.Set(wire.HeaderProofs, wire.ProofsPostQuantum)
+	}
+}
+
+func (t *transport) nextNode() { t.nodes.Prefer(t.nodes.First() + 1) }
