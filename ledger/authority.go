@@ -30,6 +30,10 @@ type CA struct {
 	Identifier Identifier `cbor:"10,keyasint,omitzero"` // what identifies the CA's devices
 }
 
+func (a *CA) weight() uint64 { return profile.PossessionWeight(a.Alg, a.Possession) }
+
+func (a *CA) certificate() []byte { return a.Certificate }
+
 // CAContext is the domain separation prefix of [CAMessage].
 const CAContext = "quorate/ca/1\n"
 

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger/internal/fastcbor"
 )
 
@@ -37,6 +38,8 @@ type Manifest struct {
 	// not sign it.
 	Held []byte `cbor:"5,keyasint,omitempty"`
 }
+
+func (m *Manifest) weight() uint64 { return profile.COSEWeight(m.Alg, m.Signature) }
 
 // Hold holds back the operation at a position of the transaction. The manifest itself has position 0.
 func (m *Manifest) Hold(position int) {

@@ -28,27 +28,12 @@ func certificatesIn(body []byte, openProposal bool) (ders [][]byte) {
 	if Decode(body, &w) != nil {
 		return nil
 	}
-	// Decoding errors are ignored here. Execution refuses such a body as reason.BadBody.
-	switch w.Op {
-	case OpPublish:
-		var a Publish
-		_ = Decode(w.Arguments, &a)
-		return [][]byte{a.Certificate}
-	case OpRekey:
-		var a Rekey
-		_ = Decode(w.Arguments, &a)
-		return [][]byte{a.Certificate}
-	case OpIssue:
-		var a Issue
-		_ = Decode(w.Arguments, &a)
-		return [][]byte{a.Certificate}
-	case OpCA:
-		var a CA
-		_ = Decode(w.Arguments, &a)
-		return [][]byte{a.Certificate}
-	case OpPropose:
-		var a Propose
-		if openProposal && Decode(w.Arguments, &a) == nil {
+	switch a := w.Op.NewArguments().(type) {
+	case certificateCarrier:
+		_ = Decode(w.Arguments, a) // Execution refuses a body that does not decode as reason.BadBody.
+		return [][]byte{a.certificate()}
+	case *Propose:
+		if openProposal && Decode(w.Arguments, a) == nil {
 			for _, inner := range a.Bodies {
 				ders = append(ders, certificatesIn(inner, false)...)
 			}

@@ -121,6 +121,13 @@ type OrganisationChange struct {
 	AllowanceMiB *uint64   `cbor:"12,keyasint,omitempty"` // 0 returns to the default
 }
 
+func (c *OrganisationChange) weight() (weight uint64) {
+	for _, admin := range c.Admins {
+		weight += twice * proofWeight(admin.Alg, admin.Possession)
+	}
+	return weight
+}
+
 // Granted reports whether c changes anything other than the admin keys. Such changes need a vote.
 func (c *OrganisationChange) Granted() bool {
 	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil || c.LegacyRSA != nil ||
@@ -235,7 +242,7 @@ func (e *Effects) BulkRevocationSpanning(index, at uint64) *BulkRevocationEffect
 	return nil
 }
 
-func checkOrganisationChange(c *OrganisationChange) error {
+func (c *OrganisationChange) check() error {
 	switch {
 	case !c.Granted() && c.Admins == nil && c.AdminM == 0:
 		return errors.New("nothing to change")
@@ -249,7 +256,7 @@ func checkOrganisationChange(c *OrganisationChange) error {
 	return nil
 }
 
-func checkNamespaceChange(c *NamespaceChange) error {
+func (c *NamespaceChange) check() error {
 	if c.Action != EndNamespace && c.Action != TransferNamespace {
 		return fmt.Errorf("unknown namespace action %d", c.Action)
 	}
@@ -259,7 +266,7 @@ func checkNamespaceChange(c *NamespaceChange) error {
 	return c.Evidence.check()
 }
 
-func checkBulkRevocation(c *BulkRevocation) error {
+func (c *BulkRevocation) check() error {
 	size := len(Hash{})
 	switch c.Scope {
 	case ScopeLineKey, ScopeCA:

@@ -25,6 +25,8 @@ type Channel struct {
 	Consents []MemberSignature `cbor:"5,keyasint"`
 }
 
+func (c *Channel) weight() uint64 { return membersWeight(c.Consents) }
+
 // MaxChannels is the maximum number of channels in a consortium, not counting the main channel.
 const MaxChannels = 256
 

@@ -21,6 +21,13 @@ type Source struct {
 	Text []byte `cbor:"1,keyasint"`
 }
 
+func (a *Source) check() error {
+	if len(a.Text) == 0 || len(a.Text) > MaxSourcePart {
+		return fmt.Errorf("a part of a source has 1 to %d bytes", MaxSourcePart)
+	}
+	return nil
+}
+
 // Deploy installs or upgrades a contract. An upgrade keeps the contract's values and roles. Without parts, Deploy only
 // pauses or resumes the contract.
 type Deploy struct {

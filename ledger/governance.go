@@ -125,6 +125,15 @@ type Vote struct {
 	Signatures []MemberSignature `cbor:"4,keyasint,omitempty"`
 }
 
+func (a *Vote) check() error {
+	if a.Choice < Approve || a.Choice > Abstain {
+		return fmt.Errorf("%v", a.Choice)
+	}
+	return nil
+}
+
+func (a *Vote) weight() uint64 { return membersWeight(a.Signatures) }
+
 // Withdraw cancels a proposal that is open or waiting to take effect. Either the member that made the proposal signs
 // it, or the members vote on it.
 type Withdraw struct {
@@ -177,7 +186,7 @@ func ProposalSeed(nonce [16]byte, member uint64) Hash {
 	return sha256.Sum256(binary.BigEndian.AppendUint64(b, member))
 }
 
-func checkPropose(p *Propose) error {
+func (p *Propose) check() error {
 	switch {
 	case p.Title == "" || len(p.Title) > MaxTitle:
 		return fmt.Errorf("the title has %d bytes, but must have 1 to %d", len(p.Title), MaxTitle)

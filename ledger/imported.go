@@ -24,6 +24,8 @@ type Import struct {
 	Receipt      []byte `cbor:"3,keyasint,omitempty"` // from the main channel; without it, the organisation removes its import
 }
 
+func (a *Import) weight() uint64 { return checkpointWeight(a.Receipt) }
+
 // A Relay carries one proof from the main channel. The proof speaks for itself, so any key that may sign a transaction
 // can submit it, and so can a member's block key.
 type Relay struct {
@@ -32,6 +34,13 @@ type Relay struct {
 	Members *MemberSetLink `cbor:"1,keyasint,omitempty"`
 	// Status is a status proof. It counts for all entries of its chunk, and needs no cause.
 	Status []byte `cbor:"2,keyasint,omitempty"`
+}
+
+func (r *Relay) weight() uint64 {
+	if r.Members != nil {
+		return twice * membersWeight(r.Members.Signatures)
+	}
+	return checkpointWeight(r.Status)
 }
 
 func (r *Relay) check() error {

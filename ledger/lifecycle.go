@@ -41,12 +41,31 @@ type Rekey struct {
 	Rework *ReworkProof `cbor:"10,keyasint,omitempty"`
 }
 
+func (a *Rekey) weight() uint64 {
+	return profile.CertificateWeight(a.Certificate) + proofWeight(a.Alg, a.Proof)
+}
+
+func (a *Rekey) certificate() []byte { return a.Certificate }
+
+func (a *Rekey) publication() *Publish {
+	return &Publish{Profile: a.Profile, Certificate: a.Certificate, CA: a.CA,
+		Attested: a.Rework != nil && a.Rework.Attested}
+}
+
+func (a *Rekey) change() *StatusChange {
+	return &StatusChange{Action: Revoke, Scope: ScopeKey, Target: a.Target, Reason: Superseded}
+}
+
 // Transfer passes a device to another organisation. Both the current holder and the recipient sign.
 type Transfer struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
 	To       OrgID  `cbor:"3,keyasint"`
 	Evidence *Hash  `cbor:"4,keyasint,omitempty"` // SHA-256 of a contract or delivery note
+}
+
+func (a *Transfer) change() *StatusChange {
+	return &StatusChange{Action: Revoke, Scope: ScopeCustody, Target: a.Target, Reason: Cessation}
 }
 
 // Activate activates a device. The operator that holds it signs. Either the device proves possession of its key with
@@ -63,6 +82,8 @@ type Activate struct {
 	Independent bool `cbor:"7,keyasint,omitempty"`
 }
 
+func (a *Activate) weight() uint64 { return proofWeight(a.Alg, a.Proof) }
+
 // Frees reports whether the activation, which has the effects e, is independent of the device's vendor.
 func (a *Activate) Frees(e *Effects) bool { return a.Independent && e.HolderID != nil }
 
@@ -73,11 +94,19 @@ type Retire struct {
 	Evidence *Hash  `cbor:"3,keyasint,omitempty"` // SHA-256 of a record of its destruction
 }
 
+func (a *Retire) change() *StatusChange {
+	return &StatusChange{Action: Revoke, Scope: ScopeKey, Target: a.Target, Reason: Cessation}
+}
+
 // Return gives a device back to its owner.
 type Return struct {
 	Target   Hash   `cbor:"1,keyasint"`
 	Previous uint64 `cbor:"2,keyasint"`
 	Evidence *Hash  `cbor:"3,keyasint,omitempty"`
+}
+
+func (a *Return) change() *StatusChange {
+	return &StatusChange{Action: Revoke, Scope: ScopeCustody, Target: a.Target, Reason: Cessation}
 }
 
 // Follows implements LifecycleStep.
@@ -175,13 +204,8 @@ func ProofMessage(channel Hash, org OrgID, step LifecycleStep) []byte {
 // PublicationOf returns the publication that a Publish, Rekey or Issue operation makes, or nil for any other operation.
 // args is a result of [ParseBody].
 func PublicationOf(args any) *Publish {
-	switch a := args.(type) {
-	case *Publish:
-		return a
-	case *Rekey:
-		return &Publish{Profile: a.Profile, Certificate: a.Certificate, CA: a.CA, Attested: a.Rework != nil && a.Rework.Attested}
-	case *Issue:
-		return &Publish{Profile: OperatorProfile, Certificate: a.Certificate, CA: &a.CA}
+	if a, ok := args.(publisher); ok {
+		return a.publication()
 	}
 	return nil
 }
@@ -190,21 +214,8 @@ func PublicationOf(args any) *Publish {
 // Besides a StatusChange itself, lifecycle steps revoke entries, and an Issue may supersede a device's oldest operator
 // certificate. args is a result of [ParseBody].
 func ChangeOf(args any) *StatusChange {
-	switch a := args.(type) {
-	case *StatusChange:
-		return a
-	case *Rekey:
-		return &StatusChange{Action: Revoke, Scope: ScopeKey, Target: a.Target, Reason: Superseded}
-	case *Issue:
-		if a.Device != nil {
-			return &StatusChange{Action: Revoke, Scope: ScopeCertificate, Target: *a.Device, Reason: Superseded}
-		}
-	case *Transfer:
-		return &StatusChange{Action: Revoke, Scope: ScopeCustody, Target: a.Target, Reason: Cessation}
-	case *Return:
-		return &StatusChange{Action: Revoke, Scope: ScopeCustody, Target: a.Target, Reason: Cessation}
-	case *Retire:
-		return &StatusChange{Action: Revoke, Scope: ScopeKey, Target: a.Target, Reason: Cessation}
+	if a, ok := args.(statusChanger); ok {
+		return a.change()
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ type MemberSetChange struct {
 	Signatures []MemberSignature `cbor:"2,keyasint"`
 }
 
+func (a *MemberSetChange) weight() uint64 { return membersWeight(a.Signatures) }
+
 // A MemberSetLink is a member-set document with the signatures that authorise it as the successor of the previous one.
 // The first link of a chain needs no signatures, because the verifier already trusts it.
 type MemberSetLink struct {

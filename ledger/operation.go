@@ -3,6 +3,8 @@ package ledger
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -42,6 +44,25 @@ type Publish struct {
 	// key signed. It requires CA. The ledger cannot check the statement, so the key stays unproven.
 	Attested bool `cbor:"5,keyasint,omitempty"`
 }
+
+func (p *Publish) check() error {
+	if (len(p.Certificate) == 0) == (p.Commitment == nil) {
+		return errors.New("a publication needs exactly one of a certificate and a commitment")
+	}
+	if p.CA != nil && p.Commitment != nil {
+		return errors.New("a publication by commitment must not name a CA")
+	}
+	if p.Attested && p.CA == nil {
+		return errors.New("a publication that attests possession must name a CA")
+	}
+	return nil
+}
+
+func (p *Publish) weight() uint64 { return profile.CertificateWeight(p.Certificate) }
+
+func (p *Publish) certificate() []byte { return p.Certificate }
+
+func (p *Publish) publication() *Publish { return p }
 
 // Action is the kind of a [StatusChange].
 type Action uint64
@@ -102,6 +123,21 @@ type StatusChange struct {
 	Previous   *uint64 `cbor:"7,keyasint,omitempty"` // log index of the previous status change, for compare-and-swap
 	SPKI       []byte  `cbor:"8,keyasint,omitempty"` // the target key, if that key signs the transaction
 }
+
+func (a *StatusChange) check() error {
+	if a.Action < Revoke || a.Action > Resume || a.Scope < ScopeCertificate || a.Scope > ScopeCA {
+		return fmt.Errorf("invalid action %d or scope %d", a.Action, a.Scope)
+	}
+	if (a.Scope == ScopeCertificate) != (a.LogIndex != nil) {
+		return errors.New("a log index is required for the scope certificate, and not allowed for other scopes")
+	}
+	if len(a.SPKI) > profile.MaxSPKI {
+		return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
+	}
+	return nil
+}
+
+func (a *StatusChange) change() *StatusChange { return a }
 
 // NewestProtocolVersion is the newest protocol version that this build knows. A channel records its protocol version,
 // and its members raise it by vote (see Rules). A build stops before the first block of a version that it does not
@@ -190,6 +226,8 @@ type Namespace struct {
 	Evidence *Evidence `cbor:"6,keyasint,omitempty"` // how control was checked
 }
 
+func (a *Namespace) check() error { return a.Evidence.check() }
+
 // A Range is a range of device serial numbers. Each consists of Prefix followed by a decimal number from Low to High.
 type Range struct {
 	_      struct{} `cbor:",toarray"`
@@ -224,6 +262,8 @@ type LineKey struct {
 	Roles []InitialRole `cbor:"14,keyasint,omitempty"` // at most one for each contract
 }
 
+func (l *LineKey) weight() uint64 { return profile.COSEWeight(l.Alg, l.Possession) }
+
 // InForce reports whether the key is active in a block whose time is now.
 func (l *LineKey) InForce(now Millis) bool {
 	return now >= l.NotBefore && (l.Expires == 0 || now < l.Expires)
@@ -249,7 +289,8 @@ func EncodeBody(op Op, arguments any) []byte {
 	return Encode(bodyWire{Op: op, Arguments: Encode(arguments)})
 }
 
-// operations lists every operation with a constructor of its arguments. One without a name is printed by its number.
+// operations lists every operation with a constructor of its arguments and its name. CONTRIBUTING.md explains how to
+// add one.
 var operations = map[Op]struct {
 	newArgs func() any
 	name    string
@@ -292,6 +333,32 @@ var operations = map[Op]struct {
 }
 
 func newArgs[T any]() any { return new(T) }
+
+// The arguments of an operation implement those of these interfaces that apply to it.
+type (
+	// A checker has a form that decoding alone does not enforce. Its method is named Check if clients need it too.
+	checker interface{ check() error }
+	// A weigher carries signatures that a node verifies. See [Weight].
+	weigher interface{ weight() uint64 }
+	// A certificateCarrier carries a DER certificate. See [CheckCertificates].
+	certificateCarrier interface{ certificate() []byte }
+	// A publisher publishes a certificate. See [PublicationOf].
+	publisher interface{ publication() *Publish }
+	// A statusChanger may change the status of earlier log entries. See [ChangeOf].
+	statusChanger interface{ change() *StatusChange }
+)
+
+// Operations returns every operation that this build knows, in ascending order.
+func Operations() []Op { return slices.Sorted(maps.Keys(operations)) }
+
+// NewArguments returns a pointer to zero arguments of the operation, such as a *Publish for OpPublish. It returns nil
+// for an unknown operation.
+func (o Op) NewArguments() any {
+	if op, known := operations[o]; known {
+		return op.newArgs()
+	}
+	return nil
+}
 
 // ParseBody decodes an operation body and checks its form. It returns the operation's number and a pointer to its
 // arguments, such as *Publish for OpPublish. The arguments may share memory with raw. An error has the code
@@ -354,45 +421,7 @@ func parsePublish(raw []byte) *Publish {
 // checkBody checks the form of an operation's arguments, without any access to the state.
 func checkBody(args any) error {
 	switch a := args.(type) {
-	case *Publish:
-		if (len(a.Certificate) == 0) == (a.Commitment == nil) {
-			return errors.New("a publication needs exactly one of a certificate and a commitment")
-		}
-		if a.CA != nil && a.Commitment != nil {
-			return errors.New("a publication by commitment must not name a CA")
-		}
-		if a.Attested && a.CA == nil {
-			return errors.New("a publication that attests possession must name a CA")
-		}
-	case *StatusChange:
-		if a.Action < Revoke || a.Action > Resume || a.Scope < ScopeCertificate || a.Scope > ScopeCA {
-			return fmt.Errorf("invalid action %d or scope %d", a.Action, a.Scope)
-		}
-		if (a.Scope == ScopeCertificate) != (a.LogIndex != nil) {
-			return errors.New("a log index is required for the scope certificate, and not allowed for other scopes")
-		}
-		if len(a.SPKI) > profile.MaxSPKI {
-			return fmt.Errorf("the public key is too large: %d bytes", len(a.SPKI))
-		}
-	case *Source:
-		if len(a.Text) == 0 || len(a.Text) > MaxSourcePart {
-			return fmt.Errorf("a part of a source has 1 to %d bytes", MaxSourcePart)
-		}
-	case *Namespace:
-		return a.Evidence.check()
-	case *OrganisationChange:
-		return checkOrganisationChange(a)
-	case *NamespaceChange:
-		return checkNamespaceChange(a)
-	case *BulkRevocation:
-		return checkBulkRevocation(a)
-	case *Propose:
-		return checkPropose(a)
-	case *Vote:
-		if a.Choice < Approve || a.Choice > Abstain {
-			return fmt.Errorf("%v", a.Choice)
-		}
-	case interface{ check() error }:
+	case checker:
 		return a.check()
 	case interface{ Check() error }:
 		return a.Check()

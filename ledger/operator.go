@@ -2,6 +2,8 @@ package ledger
 
 import (
 	"errors"
+
+	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // OpIssue publishes an operator certificate.
@@ -15,6 +17,21 @@ type Issue struct {
 	Certificate []byte `cbor:"2,keyasint"`           // DER
 	Evidence    Hash   `cbor:"3,keyasint"`           // SHA-256 of the protocol message that proved possession
 	Device      *Hash  `cbor:"4,keyasint,omitempty"` // id of the device's record.Key; nil for the operator's own names
+}
+
+func (a *Issue) weight() uint64 { return profile.CertificateWeight(a.Certificate) }
+
+func (a *Issue) certificate() []byte { return a.Certificate }
+
+func (a *Issue) publication() *Publish {
+	return &Publish{Profile: OperatorProfile, Certificate: a.Certificate, CA: &a.CA}
+}
+
+func (a *Issue) change() *StatusChange {
+	if a.Device != nil {
+		return &StatusChange{Action: Revoke, Scope: ScopeCertificate, Target: *a.Device, Reason: Superseded}
+	}
+	return nil
 }
 
 func (a *Issue) check() error {

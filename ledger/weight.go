@@ -75,41 +75,11 @@ func Weight(bodies ...[]byte) (weight uint64) {
 const twice = 2
 
 // WeightOf is like Weight for one result of [ParseBody]. It leaves out the operations inside a proposal.
-func WeightOf(args any) (weight uint64) {
-	switch a := args.(type) {
-	case *Publish:
-		return profile.CertificateWeight(a.Certificate)
-	case *Issue:
-		return profile.CertificateWeight(a.Certificate)
-	case *Rekey:
-		return profile.CertificateWeight(a.Certificate) + proofWeight(a.Alg, a.Proof)
-	case *Activate:
-		return proofWeight(a.Alg, a.Proof)
-	case *Manifest:
-		return profile.COSEWeight(a.Alg, a.Signature)
-	case *LineKey:
-		return profile.COSEWeight(a.Alg, a.Possession)
-	case *CA:
-		return profile.PossessionWeight(a.Alg, a.Possession)
-	case *OrganisationChange:
-		for _, admin := range a.Admins {
-			weight += twice * proofWeight(admin.Alg, admin.Possession)
-		}
-	case *Vote:
-		return membersWeight(a.Signatures)
-	case *MemberSetChange:
-		return membersWeight(a.Signatures)
-	case *Channel:
-		return membersWeight(a.Consents)
-	case *Import:
-		return checkpointWeight(a.Receipt)
-	case *Relay:
-		if a.Members != nil {
-			return twice * membersWeight(a.Members.Signatures)
-		}
-		return checkpointWeight(a.Status)
+func WeightOf(args any) uint64 {
+	if a, ok := args.(weigher); ok {
+		return a.weight()
 	}
-	return weight
+	return 0
 }
 
 // proofWeight returns the weight of an optional proof of possession.

@@ -222,9 +222,10 @@ func TestEveryKindHasAVector(t *testing.T) {
 		if kind := ledger.Kind(n); known && kind != ledger.KindOp && entries[kind] == nil {
 			t.Errorf("entrySamples has no entry of kind %d", n)
 		}
-		_, _, err = ledger.ParseBody(ledger.EncodeBody(ledger.Op(n), map[uint64]any{}))
-		if code, _ := reason.CodeOf(err); code != reason.UnknownOperation && operations[ledger.Op(n)] == nil {
-			t.Errorf("operationSamples has no operation %d", n)
+	}
+	for _, op := range ledger.Operations() {
+		if len(operations[op]) == 0 {
+			t.Errorf("operationSamples has no sample of the operation %s", op)
 		}
 	}
 	for _, samples := range operations {

@@ -132,15 +132,12 @@ func (f *applier) openBill(env *ledger.Envelope) error {
 }
 
 // waive takes an accepted operation and its log entry off the bill, if a quota limits operations of its kind.
-func (b *bill) waive(args any, entry []byte) {
+func (b *bill) waive(op *operation, entry []byte) {
 	own := len(entry) + operationBytes + len(ledger.Hash{})
-	switch a := args.(type) {
-	case *ledger.Publish, *ledger.Issue, *ledger.Rekey, *ledger.Foreign:
-		b.bytes -= own + weightBytes*int(ledger.WeightOf(args)) + freeEnvelope
-	case *ledger.StatusChange:
-		if a.Action == ledger.Revoke {
-			b.bytes -= own
-		}
+	if op.handler.publishes {
+		b.bytes -= own + weightBytes*int(ledger.WeightOf(op.parsed.Args)) + freeEnvelope
+	} else if c, ok := op.parsed.Args.(*ledger.StatusChange); ok && c.Action == ledger.Revoke {
+		b.bytes -= own
 	}
 }
 

@@ -42,14 +42,15 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	return nil, err
 }
 
-// manifest sets the effects of a manifest, which checkManifest has checked if it is the first operation.
-func (val *validator) manifest(m *ledger.Manifest, position int, e *ledger.Effects) *outcome {
-	if position != 0 {
-		return refuse(reason.New(reason.BadBody, "a manifest must be the first operation"))
+// validateManifest sets the effects of a manifest, which checkManifest has checked if it is the first operation.
+func validateManifest(val *validator, op *operation, m *ledger.Manifest) (*outcome, error) {
+	e := &op.Effects
+	if op.Position != 0 {
+		return refuse(reason.New(reason.BadBody, "a manifest must be the first operation")), nil
 	}
 	id := m.Batch()
 	e.Owner, e.Endorser, e.Batch = &val.fold.st.registry.keys[m.LineKey].Owner, &m.LineKey, &id
-	return nil
+	return nil, nil
 }
 
 // endorsed returns a batch's transaction as if the line key had signed it instead of the uploader, and records the
@@ -87,9 +88,10 @@ func (s *State) batch(id []byte) (*record.Batch, error) {
 	return &b, nil
 }
 
-// manifest applies a manifest. The first manifest of a batch creates the batch's record.
-func (f *applier) manifest(l *ledger.OpEntry, m *ledger.Manifest, at uint64) error {
-	e, id, line := &l.Effects, m.Batch(), f.st.registry.keys[m.LineKey]
+// applyManifest applies a manifest. The first manifest of a batch creates the batch's record.
+func applyManifest(f *applier, op *operation, m *ledger.Manifest) error {
+	at := op.at
+	e, id, line := &op.Effects, m.Batch(), f.st.registry.keys[m.LineKey]
 	if line == nil || !sameOrg(e.Owner, line.Owner) || e.Batch == nil || *e.Batch != id {
 		return fmt.Errorf("%w: the effects do not match the manifest", ErrBadEntries)
 	}

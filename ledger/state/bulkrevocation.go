@@ -250,18 +250,18 @@ func (s *State) firstEndorsedFrom(endorser []byte, u *record.Usage, from uint64)
 	return max(r.First, from), err == nil, err
 }
 
-// bulkRevoke validates a bulk revocation that is signed directly by the owner's admins or by a quorum of members.
-func (val *validator) bulkRevoke(tx *ledger.Parsed, c *ledger.BulkRevocation, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validateBulkRevocation validates a bulk revocation that is signed directly by the owner's admins or by a quorum of members.
+func validateBulkRevocation(val *validator, op *operation, c *ledger.BulkRevocation) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
 	owner, refusal, err := s.bulkRevocationOwner(c)
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
 	e.Owner = &owner
 	switch {
-	case s.quorum(tx.Tx.Signers):
+	case s.quorum(op.tx.Tx.Signers):
 		e.Authority = ledger.ByQuorum
-	case s.enoughAdmins(owner, tx.Tx.Signers):
+	case s.enoughAdmins(owner, op.tx.Tx.Signers):
 		e.Authority = ledger.ByOwner
 	default:
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
@@ -272,9 +272,9 @@ func (val *validator) bulkRevoke(tx *ledger.Parsed, c *ledger.BulkRevocation, e 
 	return nil, nil
 }
 
-// foldBulkRevocation applies a bulk revocation that is not part of a proposal.
-func (f *applier) foldBulkRevocation(l *ledger.OpEntry, c *ledger.BulkRevocation, at uint64) error {
-	e := &l.Effects
+// applyBulkRevocation applies a bulk revocation that is not part of a proposal.
+func applyBulkRevocation(f *applier, op *operation, c *ledger.BulkRevocation) error {
+	e := &op.Effects
 	owner, refusal, err := f.st.bulkRevocationOwner(c)
 	if err != nil {
 		return err
@@ -283,10 +283,16 @@ func (f *applier) foldBulkRevocation(l *ledger.OpEntry, c *ledger.BulkRevocation
 		return fmt.Errorf("%w: the effects do not match the bulk revocation", ErrBadEntries)
 	}
 	f.cloneRegistry()
-	if refusal, err := f.bulkRevoke(c, e.Authority, at); refusal != nil || err != nil {
+	if refusal, err := f.bulkRevoke(c, e.Authority, op.at); refusal != nil || err != nil {
 		return orBadEntries(refusal, err)
 	}
 	return nil
+}
+
+func bulkRevocationKind(*State, *ledger.BulkRevocation) kind { return kind{quorum, removesPrivileges} }
+
+func enactBulkRevocation(e *enactment, c *ledger.BulkRevocation) (*reason.Error, error) {
+	return e.bulkRevoke(c, ledger.ByQuorum, e.by.decision)
 }
 
 func orBadEntries(refusal *reason.Error, err error) error {

@@ -11,11 +11,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// registerCA validates the registration of a CA certificate by an organisation's admins. It needs no vote, because a CA
+// validateCA validates the registration of a CA certificate by an organisation's admins. It needs no vote, because a CA
 // can endorse names only in its owner's namespaces.
-func (val *validator) registerCA(tx *ledger.Parsed, a *ledger.CA, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
-	if !s.enoughAdmins(a.Owner, tx.Tx.Signers) {
+func validateCA(val *validator, op *operation, a *ledger.CA) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
+	if !s.enoughAdmins(a.Owner, op.tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
 	if s.registry.orgs[a.Owner].State != ledger.OrgActive {
@@ -109,12 +109,14 @@ func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *r
 	return nil
 }
 
-// addCA writes a CA's records. The caller must have called cloneRegistry.
-func (f *applier) addCA(a *ledger.CA, at uint64) error {
+// applyCA writes a CA's records.
+func applyCA(f *applier, op *operation, a *ledger.CA) error {
+	at := op.at
 	ca, err := profile.ParseAuthority(a.Certificate)
 	if err != nil {
 		return fmt.Errorf("%w: a CA certificate: %w", ErrBadEntries, err)
 	}
+	f.cloneRegistry()
 	id := ledger.Sum(a.Certificate)
 	rec := &record.CA{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, LogIndex: at}
 	rec.SPKI, rec.KeyID, rec.NotBefore, rec.Identifier = ca.SPKI, ca.KeyID(), ca.NotBefore, a.Identifier

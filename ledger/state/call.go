@@ -89,38 +89,30 @@ func (f *applier) addWork(account []byte, work uint64) error {
 	return nil
 }
 
-// call executes a contract call and, if it succeeds, applies it and its writes. It returns the call's log entry. It
-// leaves the write entries in val.writes and the rest of the result in val.called.
-func (val *validator) call(tx *ledger.Parsed, x *Examined, entry *ledger.OpEntry, at uint64) ([]byte, *outcome, error) {
-	c := x.Args.(*ledger.Call)
-	h := &host{st: val.fold.st, limit: tx.Tx.CallWork(),
+// validateCall executes a contract call. It leaves the call's writes in op.writes, and its result in val.called.
+func validateCall(val *validator, op *operation, c *ledger.Call) (*outcome, error) {
+	h := &host{st: val.fold.st, limit: op.tx.Tx.CallWork(),
 		context: contract.Context{Contract: c.Contract, Business: c.Business, Time: val.header.Time.Time()}}
-	effect, refusal := val.run(h, &tx.Tx, c)
+	effect, refusal := val.run(h, &op.tx.Tx, c)
 	if h.failure != nil {
-		return nil, nil, h.failure
+		return nil, h.failure
 	}
 	if refusal != nil {
 		val.called = &ledger.CallOutcome{Work: h.work, Message: refusal.Detail}
-		return nil, refuse(refusal), nil
+		return refuse(refusal), nil
 	}
-	entry.Effects.Call = effect
-	if err := val.fold.operation(entry, x, at); err != nil {
-		return nil, nil, err
-	}
+	op.Effects.Call = effect
+	op.writes = make([]ledger.WriteEntry, len(h.writes))
 	for i, key := range slices.Sorted(maps.Keys(h.writes)) {
-		w := &ledger.WriteEntry{Call: at, Contract: c.Contract, Key: []byte(key), Value: h.writes[key], Time: val.header.Time}
 		old, err := val.fold.st.value(c.Contract, key)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		w.Previous = old.LogIndex
-		if err := val.fold.write(w, at+1+uint64(i)); err != nil {
-			return nil, nil, err
-		}
-		val.writes = append(val.writes, w.Encode())
+		op.writes[i] = ledger.WriteEntry{Call: op.at, Contract: c.Contract, Key: []byte(key), Value: h.writes[key],
+			Previous: old.LogIndex, Time: val.header.Time}
 	}
 	val.called = &ledger.CallOutcome{Work: effect.Work, Writes: effect.Writes, Result: effect.Result}
-	return entry.Encode(), nil, nil
+	return nil, nil
 }
 
 // run checks a call's signers and runs its command. Its results mean nothing if h.failure is set.
@@ -222,9 +214,10 @@ func (h *host) refusal(err error) *reason.Error {
 	return &reason.Error{Code: code, Detail: strings.ToValidUTF8(message[:min(len(message), 2*contract.MaxMessage)], "")}
 }
 
-// call applies the log entry of a call. It runs no contract code.
-func (f *applier) call(l *ledger.OpEntry, c *ledger.Call, at uint64) error {
-	e := l.Effects.Call
+// applyCall applies the log entry of a call. It runs no contract code.
+func applyCall(f *applier, op *operation, c *ledger.Call) error {
+	at := op.at
+	e := op.Effects.Call
 	if e == nil || e.Work > f.tx.Tx.CallWork() || f.tx.Tx.Work == 0 {
 		return fmt.Errorf("%w: a call without effects, or beyond its work limit", ErrBadEntries)
 	}

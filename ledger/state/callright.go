@@ -36,14 +36,14 @@ func (h *host) checkCallRight(key ledger.Hash, c *ledger.Call) *reason.Error {
 	return nil
 }
 
-// changeCallRight validates a change of a service key's right to call a contract.
-func (val *validator) changeCallRight(tx *ledger.Parsed, c *ledger.CallRightChange, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validateCallRight validates a change of a service key's right to call a contract.
+func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
 	k := s.registry.keys[c.Key]
 	switch {
 	case k == nil || k.Line == nil || k.Line.Rights&ledger.RightCall == 0:
 		return refuse(reason.New(reason.NotACaller, "")), nil
-	case !s.enoughAdmins(k.Owner, tx.Tx.Signers):
+	case !s.enoughAdmins(k.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	case !c.Remove && !s.active(k.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
@@ -59,8 +59,8 @@ func (val *validator) changeCallRight(tx *ledger.Parsed, c *ledger.CallRightChan
 	return nil, err
 }
 
-// changeCallRight applies a change of a service key's right to call a contract.
-func (f *applier) changeCallRight(c *ledger.CallRightChange) error {
+// applyCallRight applies a change of a service key's right to call a contract.
+func applyCallRight(f *applier, _ *operation, c *ledger.CallRightChange) error {
 	k := f.st.registry.keys[c.Key]
 	if k == nil {
 		return fmt.Errorf("%w: a call right of an unknown key", ErrBadEntries)

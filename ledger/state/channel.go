@@ -10,28 +10,31 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// createChannel records an additional channel in the main channel, with its name, its genesis and its members' consent.
-func (e *enactment) createChannel(c *ledger.Channel) *reason.Error {
+// channelKind delays a new channel, because clients that trust the main channel may also trust the new one.
+func channelKind(*State, *ledger.Channel) kind { return kind{quorum, grantsPrivileges} }
+
+// enactChannel records an additional channel in the main channel, with its name, its genesis and its members' consent.
+func enactChannel(e *enactment, c *ledger.Channel) (*reason.Error, error) {
 	s := e.st
 	if s.channel.Main != nil {
-		return reason.New(reason.NotTheMainChannel, "%s was created by %x", s.channel.Name, *s.channel.Main)
+		return reason.New(reason.NotTheMainChannel, "%s was created by %x", s.channel.Name, *s.channel.Main), nil
 	}
 	if c.Name == s.channel.Name || s.registry.channels[c.Name] != nil {
-		return reason.New(reason.ChannelNameTaken, "%q", c.Name)
+		return reason.New(reason.ChannelNameTaken, "%q", c.Name), nil
 	}
 	for _, other := range s.registry.channels {
 		if other.ID == c.ID || other.Genesis == c.Genesis {
-			return reason.New(reason.ChannelKnown, "%x is %q", c.ID, other.Name)
+			return reason.New(reason.ChannelKnown, "%x is %q", c.ID, other.Name), nil
 		}
 	}
 	if len(s.registry.channels) >= ledger.MaxChannels {
-		return reason.New(reason.TooManyChannels, "%d", ledger.MaxChannels)
+		return reason.New(reason.TooManyChannels, "%d", ledger.MaxChannels), nil
 	}
 	if refusal := s.checkConsent(c); refusal != nil {
-		return refusal
+		return refusal, nil
 	}
 	e.keepChannel(&ledger.FurtherChannel{Channel: *c, LogIndex: e.by.logIndex, Decision: e.by.decision})
-	return nil
+	return nil, nil
 }
 
 // checkConsent checks that every member of an additional channel is an active organisation that has consented.
@@ -58,18 +61,18 @@ func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
 	return nil
 }
 
-// restateChannel validates an operation in which a member restates a channel's definition. It is accepted only if it
+// validateChannel validates an operation in which a member restates a channel's definition. It is accepted only if it
 // matches the recorded definition exactly, so its receipt proves that a vote created the channel.
-func (val *validator) restateChannel(tx *ledger.Parsed, c *ledger.Channel, e *ledger.Effects) *outcome {
-	by, _, ok := val.fold.st.voters(tx.Tx.Signers)
+func validateChannel(val *validator, op *operation, c *ledger.Channel) (*outcome, error) {
+	by, _, ok := val.fold.st.voters(op.tx.Tx.Signers)
 	if !ok || len(by) != 1 {
-		return refuse(reason.New(reason.NotAMember, ""))
+		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
 	if val.fold.st.findChannel(c) == nil {
-		return refuse(reason.New(reason.ChannelNotCreated, "%q", c.Name))
+		return refuse(reason.New(reason.ChannelNotCreated, "%q", c.Name)), nil
 	}
-	e.Members = by
-	return nil
+	op.Effects.Members = by
+	return nil, nil
 }
 
 // findChannel returns the recorded channel that equals c in every field, or nil.
@@ -81,15 +84,15 @@ func (s *State) findChannel(c *ledger.Channel) *ledger.FurtherChannel {
 	return rec
 }
 
-// channelRestated applies an operation that restateChannel accepted.
-func (f *applier) channelRestated(c *ledger.Channel, at uint64) error {
+// applyChannel applies an operation that validateChannel accepted.
+func applyChannel(f *applier, op *operation, c *ledger.Channel) error {
 	rec := f.st.findChannel(c)
 	if rec == nil {
 		return fmt.Errorf("%w: the restated channel does not match any created channel", ErrBadEntries)
 	}
 	f.cloneRegistry()
 	next := *rec
-	next.Restated = at
+	next.Restated = op.at
 	f.keepChannel(&next)
 	return nil
 }

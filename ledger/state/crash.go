@@ -179,11 +179,14 @@ func mayRunCode(args any) bool {
 	return false
 }
 
-// release ends the quarantine of an organisation and of its keys.
-func (e *enactment) release(a *ledger.Release) *reason.Error {
+// releaseKind needs no delay. A release only restores what the organisation had, and an innocent one should not wait.
+func releaseKind(*State, *ledger.Release) kind { return kind{quorum, neutral} }
+
+// enactRelease ends the quarantine of an organisation and of its keys.
+func enactRelease(e *enactment, a *ledger.Release) (*reason.Error, error) {
 	r := e.st.registry
 	if !r.crashes.isQuarantined(a.Organisation[:]) {
-		return reason.New(reason.NothingChanges, "organisation %s is not quarantined", a.Organisation)
+		return reason.New(reason.NothingChanges, "organisation %s is not quarantined", a.Organisation), nil
 	}
 	for subject, q := range r.crashes.quarantined {
 		id := []byte(subject)
@@ -192,7 +195,7 @@ func (e *enactment) release(a *ledger.Release) *reason.Error {
 			e.putQuarantine(id, q)
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // checkStatementSigners checks that the signers are the governance keys of a quorum, and returns the members' numbers.
@@ -258,29 +261,29 @@ func (s *State) neverExpires(tx *ledger.Parsed) bool {
 	return refusal == nil
 }
 
-// crashStatement validates a statement that justifies an earlier refusal. It cannot cause one.
-func (val *validator) crashStatement(tx *ledger.Parsed, a *ledger.CrashStatement, e *ledger.Effects) *outcome {
-	by, refusal := val.fold.st.checkStatementSigners(tx.Tx.Signers)
+// validateCrashStatement validates a statement that justifies an earlier refusal. It cannot cause one.
+func validateCrashStatement(val *validator, op *operation, a *ledger.CrashStatement) (*outcome, error) {
+	by, refusal := val.fold.st.checkStatementSigners(op.tx.Tx.Signers)
 	if refusal != nil {
-		return refuse(refusal)
+		return refuse(refusal), nil
 	}
-	if len(tx.Bodies) > 1 || !val.fold.st.Awaits(a) {
-		return refuse(reason.New(reason.BadStatement, ""))
+	if len(op.tx.Bodies) > 1 || !val.fold.st.Awaits(a) {
+		return refuse(reason.New(reason.BadStatement, "")), nil
 	}
-	e.Members = by
-	return nil
+	op.Effects.Members = by
+	return nil, nil
 }
 
-// crashStatement applies a statement.
-func (f *applier) crashStatement(l *ledger.OpEntry, a *ledger.CrashStatement, at uint64) error {
-	if by, refusal := f.st.checkStatementSigners(f.tx.Tx.Signers); refusal != nil || !slices.Equal(by, l.Effects.Members) || !f.st.Awaits(a) {
+// applyCrashStatement applies a statement.
+func applyCrashStatement(f *applier, op *operation, a *ledger.CrashStatement) error {
+	if by, refusal := f.st.checkStatementSigners(f.tx.Tx.Signers); refusal != nil || !slices.Equal(by, op.Effects.Members) || !f.st.Awaits(a) {
 		return fmt.Errorf("%w: the statement lacks a quorum or matches no refusal", ErrBadEntries)
 	}
 	book := f.cloneRegistry().crashes
 	for _, id := range a.Transactions {
 		if f.st.awaitsFor(id, a) {
 			r := book.awaited[id]
-			r.Statement = at
+			r.Statement = op.at
 			f.putCrash(id, r)
 		}
 	}

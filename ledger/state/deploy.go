@@ -71,26 +71,26 @@ func (a author) textCounters(signers []ledger.Hash) ([]ledger.Hash, uint64) {
 	return signers, ledger.MaxDailyTexts
 }
 
-// source validates an operation that stores part of a contract's source.
-func (val *validator) source(tx *ledger.Parsed, e *ledger.Effects) (*outcome, error) {
-	by, refusal := val.fold.st.authorOf(tx.Tx.Signers)
+// validateSource validates an operation that stores part of a contract's source.
+func validateSource(val *validator, op *operation, _ *ledger.Source) (*outcome, error) {
+	by, refusal := val.fold.st.authorOf(op.tx.Tx.Signers)
 	if refusal == nil {
 		refusal = by.checkActive(val.fold.st.registry)
 	}
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	by.record(e)
-	return val.checkTextQuota(by, tx)
+	by.record(&op.Effects)
+	return val.checkTextQuota(by, op.tx)
 }
 
-func (f *applier) source(a *ledger.Source, e *ledger.Effects) error {
+func applySource(f *applier, op *operation, a *ledger.Source) error {
 	id := ledger.Sum(a.Text)
 	f.st.put(record.KindSource, id[:], a)
 	if f.head.Height == 0 {
 		return nil
 	}
-	return f.countText(author{organisation: e.Owner})
+	return f.countText(author{organisation: op.Effects.Owner})
 }
 
 // checkTextQuota checks that the author may store another proposal or part of a source today.
@@ -132,7 +132,7 @@ func onlyInstalls(p *ledger.Propose) bool {
 }
 
 // deployKind returns how members decide on a deployment. A pause takes effect at once.
-func deployKind(d *ledger.Deploy) kind {
+func deployKind(_ *State, d *ledger.Deploy) kind {
 	if d.Paused && len(d.Parts) == 0 {
 		return kind{quorum, removesPrivileges}
 	}
@@ -171,9 +171,11 @@ func (f *applier) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error)
 	return nil, nil
 }
 
-// deployInGenesis applies a deployment that has a log entry of its own.
-func (f *applier) deployInGenesis(d *ledger.Deploy, at uint64) error {
-	refusal, err := f.deploy(d, provenance{logIndex: at})
+func enactDeploy(e *enactment, d *ledger.Deploy) (*reason.Error, error) { return e.deploy(d, e.by) }
+
+// applyDeploy applies a deployment that has a log entry of its own.
+func applyDeploy(f *applier, op *operation, d *ledger.Deploy) error {
+	refusal, err := f.deploy(d, provenance{logIndex: op.at})
 	if refusal != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
 	}

@@ -29,73 +29,37 @@ const (
 func quorum(m *ledger.MemberSet) uint64   { return m.Quorum }
 func majority(m *ledger.MemberSet) uint64 { return uint64(len(m.Members))/2 + 1 }
 
-// kindOf returns how an operation is decided in the current state. It reports false if members do not vote on it.
-func (r *registry) kindOf(args any, m *ledger.MemberSet, c *record.Channel) (kind, bool) {
-	switch a := args.(type) {
-	case *ledger.Organisation:
-		// An observer receives no privileges that others rely on.
-		if a.Observer() && a.AllowanceMiB == 0 {
-			return kind{majority, neutral}, true
-		}
-		return kind{quorum, grantsPrivileges}, true
-	case *ledger.Namespace, *ledger.Parameters:
-		return kind{quorum, grantsPrivileges}, true
-	case *ledger.RuleChange:
-		switch {
-		case a.Narrows():
-			return kind{quorum, removesPrivileges}, true
-		case r.book.restores(a, c):
-			return kind{quorum, neutral}, true
-		}
-		return kind{quorum, grantsPrivileges}, true
-	case *ledger.OrganisationChange:
-		if o := r.orgs[a.Organisation]; o != nil {
-			return kind{quorum, organisationEffect(o, a)}, true
-		}
-		return kind{quorum, grantsPrivileges}, true // the same proposal creates the organisation
-	case *ledger.NamespaceChange:
-		if a.Action == ledger.EndNamespace {
-			return kind{quorum, removesPrivileges}, true
-		}
-		return kind{quorum, grantsPrivileges}, true
-	case *ledger.Deploy:
-		return deployKind(a), true
-	case *ledger.BulkRevocation:
-		return kind{quorum, removesPrivileges}, true
-	case *ledger.MemberSetChange:
-		return kind{quorum, effectOf(a, m)}, true
-	case *ledger.Release: // it only restores what the organisation had, and an innocent one should not have to wait
-		return kind{quorum, neutral}, true
-	case *ledger.Withdraw:
-		return kind{quorum, removesPrivileges}, true
-	case *ledger.Channel: // clients that trust the main channel may also trust the new one
-		return kind{quorum, grantsPrivileges}, true
-	}
-	return kind{}, false
-}
-
 // A ballot combines the strictest requirements of all operations in a proposal.
 type ballot struct {
 	threshold       uint64
 	grants, removes bool
 }
 
-// ballotOf returns the requirements of a proposal.
-func (r *registry) ballotOf(p *ledger.Propose, m *ledger.MemberSet, c *record.Channel) (ballot, *reason.Error) {
+// ballotOf returns the requirements of a proposal in the current state.
+func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
 	var b ballot
 	for _, raw := range p.Bodies {
-		_, args, err := ledger.ParseBody(raw)
-		if err != nil {
-			return b, reasonOf(err)
+		h, args, refusal := f.parseProposed(raw)
+		if refusal != nil {
+			return b, refusal
 		}
-		k, ok := r.kindOf(args, m, c)
-		if !ok {
-			return b, reason.New(reason.NotProposable, "%T", args)
-		}
-		b.threshold = max(b.threshold, k.threshold(m))
+		k := h.kind(f.st, args)
+		b.threshold = max(b.threshold, k.threshold(f.st.registry.newestSet().MemberSet))
 		b.grants, b.removes = b.grants || k.effect&grantsPrivileges != 0, b.removes || k.effect&removesPrivileges != 0
 	}
 	return b, nil
+}
+
+// parseProposed returns the handler and the arguments of an operation in a proposal.
+func (f *applier) parseProposed(body []byte) (*handler, any, *reason.Error) {
+	op, args, err := ledger.ParseBody(body)
+	if err != nil {
+		return nil, nil, reasonOf(err)
+	}
+	if f.handlers[op].enact == nil {
+		return nil, nil, reason.New(reason.NotProposable, "%s", op)
+	}
+	return f.handlers[op], args, nil
 }
 
 func reasonOf(err error) *reason.Error {
@@ -109,10 +73,15 @@ func reasonOf(err error) *reason.Error {
 // enact applies all operations of a proposal in order. If one is refused, it applies none and returns the reason. An
 // error means that the store failed.
 func (f *applier) enact(p *record.Proposal, by provenance) (*reason.Error, error) {
-	e := &enactment{applier: f.fork(len(p.Bodies)), seed: ledger.ProposalSeed(p.Nonce, p.Member), by: by, rec: p}
+	e := &enactment{applier: f.fork(len(p.Bodies)), by: by, rec: p}
 	e.cloneRegistry()
 	for i, raw := range p.Bodies {
-		if refusal, err := e.operation(uint16(i), raw); refusal != nil || err != nil {
+		h, args, refusal := f.parseProposed(raw)
+		if refusal != nil {
+			return refusal, nil
+		}
+		e.id = ledger.RecordID(ledger.ProposalSeed(p.Nonce, p.Member), uint16(i))
+		if refusal, err := h.enact(e, args); refusal != nil || err != nil {
 			return refusal, err
 		}
 	}
@@ -123,71 +92,16 @@ func (f *applier) enact(p *record.Proposal, by provenance) (*reason.Error, error
 // An enactment applies a proposal to a fork of the state.
 type enactment struct {
 	*applier
-	seed ledger.Hash
-	by   provenance
-	rec  *record.Proposal // its State is zero in the dry run of a new proposal
+	id  ledger.OrgID // for an organisation or namespace that the current operation creates
+	by  provenance
+	rec *record.Proposal // its State is zero in the dry run of a new proposal
 }
 
-// operation checks one operation against the current state and applies it.
-func (e *enactment) operation(position uint16, raw []byte) (*reason.Error, error) {
-	_, args, err := ledger.ParseBody(raw)
-	if err != nil {
-		return reasonOf(err), nil
-	}
-	// The state may have changed since the proposal was made, so each case validates its operation again.
-	id, r := ledger.RecordID(e.seed, position), e.st.registry
-	switch a := args.(type) {
-	case *ledger.Organisation:
-		if refusal := r.organisation(id, a); refusal != nil {
-			return refusal, nil
-		}
-		if refusal, err := e.st.checkUnpublished(id, a.AdminKeys...); refusal != nil || err != nil {
-			return refusal, err
-		}
-		e.addOrganisation(id, a, e.by)
-	case *ledger.Namespace:
-		if refusal := r.namespace(id, a); refusal != nil {
-			return refusal, nil
-		}
-		e.addNamespace(id, a, e.by)
-	case *ledger.OrganisationChange:
-		if refusal, err := e.st.checkOrganisationChange(a); refusal != nil || err != nil {
-			return refusal, err
-		}
-		e.changeOrganisation(a, e.by)
-	case *ledger.NamespaceChange:
-		if refusal := r.namespaceChange(a); refusal != nil {
-			return refusal, nil
-		}
-		e.changeNamespace(a, e.by.decision)
-	case *ledger.BulkRevocation:
-		return e.bulkRevoke(a, ledger.ByQuorum, e.by.decision)
-	case *ledger.Deploy:
-		return e.deploy(a, e.by)
-	case *ledger.Parameters:
-		return e.setParameters(a), nil
-	case *ledger.RuleChange:
-		if refusal := r.rule(a); refusal != nil {
-			return refusal, nil
-		}
-		e.setRule(a, e.by)
-	case *ledger.MemberSetChange:
-		return e.changeMembers(a)
-	case *ledger.Channel:
-		return e.createChannel(a), nil
-	case *ledger.Release:
-		return e.release(a), nil
-	case *ledger.Withdraw:
-		return e.stop(a)
-	default:
-		return reason.New(reason.NotProposable, "%T", args), nil
-	}
-	return nil, nil
-}
+func withdrawKind(*State, *ledger.Withdraw) kind { return kind{quorum, removesPrivileges} }
 
-// stop withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal during its
+// enactWithdraw withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal during its
 // activation delay.
-func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
+func enactWithdraw(e *enactment, a *ledger.Withdraw) (*reason.Error, error) {
 	p := e.st.registry.proposals[a.Proposal]
 	if p == nil {
 		return e.st.notOpen(a.Proposal)
@@ -198,23 +112,25 @@ func (e *enactment) stop(a *ledger.Withdraw) (*reason.Error, error) {
 	return nil, nil
 }
 
-// setParameters changes the consortium parameters. A new protocol version applies from the next height, so that each
+func parametersKind(*State, *ledger.Parameters) kind { return kind{quorum, grantsPrivileges} }
+
+// enactParameters changes the consortium parameters. A new protocol version applies from the next height, so that each
 // block has one version. The next version is accepted even if this build does not know it, because all builds must
 // agree on the result. An older build then stops before the next block with ErrNewerProtocol.
-func (e *enactment) setParameters(a *ledger.Parameters) *reason.Error {
+func enactParameters(e *enactment, a *ledger.Parameters) (*reason.Error, error) {
 	c := &e.st.channel
 	now := c.ProtocolVersion
 	if c.NextProtocolVersion != 0 {
 		now = c.NextProtocolVersion
 	}
 	if a.Version != now && a.Version != now+1 {
-		return reason.New(reason.RuleVersionStep, "version %d cannot follow version %d", a.Version, now)
+		return reason.New(reason.RuleVersionStep, "version %d cannot follow version %d", a.Version, now), nil
 	}
 	if a.Delay > ledger.MaxProposalAhead {
-		return reason.New(reason.RegistrationForm, "the activation delay of %d ms is too long", a.Delay)
+		return reason.New(reason.RegistrationForm, "the activation delay of %d ms is too long", a.Delay), nil
 	}
 	c.NextProtocolVersion, c.Delay = a.Version, a.Delay
-	return nil
+	return nil, nil
 }
 
 // checkUnpublished checks that none of the keys that an organisation registers is a device's identity. Each key has
@@ -241,11 +157,7 @@ func (f *applier) enactDue() error {
 		switch {
 		case p == nil: // an earlier proposal withdrew it, which happens only in a dishonest log
 		case p.State == ledger.ProposalWaiting && p.Due() <= f.head.Time:
-			tooEarly, err := f.delayTooShort(p)
-			if err != nil {
-				return err
-			}
-			if tooEarly {
+			if f.delayTooShort(p) {
 				f.cloneRegistry()
 				f.failShortDelay(index, *p)
 				continue
@@ -265,17 +177,12 @@ func (f *applier) enactDue() error {
 
 // delayTooShort reports whether a waiting proposal now grants privileges but was delayed for less than the minimum.
 // This happens if it granted nothing new when it was approved, and those privileges have since been removed.
-func (f *applier) delayTooShort(p *record.Proposal) (bool, error) {
-	c := &f.st.channel
-	if p.Delay >= c.Delay {
-		return false, nil
+func (f *applier) delayTooShort(p *record.Proposal) bool {
+	if p.Delay >= f.st.channel.Delay {
+		return false
 	}
-	m, err := f.st.Members()
-	if err != nil {
-		return false, err
-	}
-	need, refusal := f.st.registry.ballotOf(&p.Propose, m, c)
-	return refusal == nil && need.grants, nil
+	need, refusal := f.ballotOf(&p.Propose)
+	return refusal == nil && need.grants
 }
 
 // failShortDelay fails a proposal that would grant privileges too early. The caller must have called cloneRegistry.

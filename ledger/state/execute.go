@@ -127,6 +127,7 @@ type validator struct {
 	results  []ledger.Result
 	unlogged []ledger.Unlogged
 	refused  []Refused
+	op       operation // the current operation; reusing it saves an allocation for each publication
 
 	// These describe the last operation if it was a contract call.
 	called *ledger.CallOutcome
@@ -204,13 +205,13 @@ func (val *validator) operations(tx *ledger.Parsed) ([]ledger.Verdict, [][]byte,
 	}
 	verdicts, entries := make([]ledger.Verdict, len(tx.Bodies)), make([][]byte, 0, len(tx.Bodies))
 	base, failed, covered := whole.st.Size(), false, tx.Covered()
-	for i, body := range tx.Bodies {
+	for i := range tx.Bodies {
 		if i >= covered {
 			verdicts[i].Code, failed = reason.WeightExceeded, true
 			continue
 		}
 		at := base + 1 + uint64(len(entries))
-		entry, refusal, err := val.operation(tx, i, body, base, at)
+		entry, refusal, err := val.operation(tx, i, base, at)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -253,100 +254,6 @@ func refuseError(err error) *outcome {
 		code = reason.BadBody
 	}
 	return &outcome{code: code}
-}
-
-// operation validates one operation. If it is accepted, operation applies it and returns its log entry.
-func (val *validator) operation(tx *ledger.Parsed, position int, body []byte, txIndex, at uint64) ([]byte, *outcome, error) {
-	val.called, val.writes = nil, nil
-	x := val.facts.Operation(tx.Tx.Bodies[position], body)
-	if x.Err != nil {
-		return nil, refuseError(x.Err), nil
-	}
-	if refusal := val.fold.st.registry.checkQuarantine(&tx.Tx, body, x.Args); refusal != nil {
-		return nil, refuse(refusal), nil
-	}
-	entry := &ledger.OpEntry{Tx: txIndex, Position: uint64(position), Body: body}
-	entry.Effects.Time, entry.Effects.ProtocolVersion = val.header.Time, val.fold.st.channel.ProtocolVersion
-	// Each case either refuses the operation, or fills in its effects. It must not depend on anything outside the log.
-	var refused *outcome
-	var err error
-	switch a := x.Args.(type) {
-	case *ledger.Call:
-		return val.call(tx, x, entry, at)
-	case *ledger.Appoint:
-		refused, err = val.appoint(tx, a, &entry.Effects)
-	case *ledger.CallRightChange:
-		refused, err = val.changeCallRight(tx, a, &entry.Effects)
-	case *ledger.Import, *ledger.Relay:
-		refused, err = val.crossing(tx, a)
-	case *ledger.Source:
-		refused, err = val.source(tx, &entry.Effects)
-	case *ledger.Manifest:
-		refused = val.manifest(a, position, &entry.Effects)
-	case *ledger.Publish:
-		if tx = val.endorsed(tx, position, &entry.Effects); tx == nil {
-			return nil, refuse(reason.New(reason.HeldBack, "")), nil
-		}
-		refused, err = val.publish(tx, a, x, at, &entry.Effects)
-	case *ledger.Rework:
-		refused, err = val.approveRework(tx, a, &entry.Effects)
-	case *ledger.Foreign:
-		refused, err = val.foreign(tx, a, at, &entry.Effects)
-	case *ledger.Issue:
-		refused, err = val.issue(tx, a, x, &entry.Effects)
-	case *ledger.StatusChange:
-		refused, err = val.statusChange(tx, a, &entry.Effects)
-	case ledger.LifecycleStep:
-		refused, err = val.lifecycleStep(tx, a, x, at, &entry.Effects)
-	default:
-		refused, err = val.governed(tx, x, at, uint16(position), &entry.Effects)
-	}
-	if refused != nil || err != nil {
-		return nil, refused, err
-	}
-	// The applier is the same code that folds the log, so a node that only has the entry reaches the same state.
-	operators, err := val.fold.withOperators(entry, x, at)
-	if err != nil {
-		return nil, nil, err
-	}
-	entry.Effects.Runs = append(entry.Effects.Runs, operators...)
-	if x.Op == ledger.OpIssue && len(operators) > 1 {
-		entry.Effects.Authority = ledger.ByLineKey // it replaces a certificate
-	}
-	entry.Effects.BulkRevocations = val.fold.bulkRevocations
-	if _, vote := x.Args.(*ledger.Vote); vote && len(val.fold.bulkRevocations) > 0 {
-		entry.Effects.Authority = ledger.ByQuorum
-	}
-	raw := entry.Encode()
-	val.fold.bill.waive(x.Args, raw)
-	return raw, nil, nil
-}
-
-// governed validates the operations that members or an organisation's admins sign.
-func (val *validator) governed(tx *ledger.Parsed, x *Examined, at uint64, position uint16, e *ledger.Effects) (*outcome, error) {
-	switch a := x.Args.(type) {
-	case *ledger.CrashStatement:
-		return val.crashStatement(tx, a, e), nil
-	case *ledger.Propose:
-		return val.propose(tx, a, at, e)
-	case *ledger.Vote:
-		return val.vote(tx, a, at, e)
-	case *ledger.Withdraw:
-		return val.withdraw(tx, a, e)
-	case *ledger.LineKey:
-		return val.registerLine(tx, a, e)
-	case *ledger.OrganisationChange:
-		return val.changeAdmins(tx, a, e)
-	case *ledger.BulkRevocation:
-		return val.bulkRevoke(tx, a, e)
-	case *ledger.Channel:
-		return val.restateChannel(tx, a, e), nil
-	case *ledger.CA:
-		return val.registerCA(tx, a, e)
-	case *ledger.Consortium:
-		return refuse(reason.New(reason.NotGenesis, "")), nil
-	}
-	return refuse(reason.New(reason.NotGenesis, "%T must be part of a proposal", x.Args)), nil
 }
 
 // CheckTransaction returns the reason why a transaction would produce no log entry in a block with the given time, or
@@ -419,7 +326,7 @@ const maxSelfSigned = 16
 // signerKey returns the SPKI of a signer, or nil if the signer is not authenticated. These keys are authenticated:
 //
 //   - a registered key;
-//   - a member's block key, if the transaction only reports reports or relays proofs;
+//   - a member's block key, if the transaction only relays proofs;
 //   - the key of a published certificate, if an operation carries its SPKI;
 //   - the key of a certificate that an operation publishes, if a registered CA issued it. If that check fails,
 //     signerKey returns the reason.

@@ -16,9 +16,9 @@ import (
 // maxPerServiceKey limits the entries of one service key in a foreign record, so that a stolen key cannot fill it.
 const maxPerServiceKey = record.MaxCertificatesPerKey / 4
 
-// foreign validates the publication of a foreign device.
-func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validateForeign validates the publication of a foreign device.
+func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome, error) {
+	s, tx, e := val.fold.st, op.tx, &op.Effects
 	service, refusal := s.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time, reason.NotAuthorised)
 	if refusal != nil {
 		return refuse(refusal), nil
@@ -44,7 +44,7 @@ func (val *validator) foreign(tx *ledger.Parsed, a *ledger.Foreign, at uint64, e
 	}
 	e.Owner, e.Endorser, e.Device, e.Profile = &a.Operator, &service, new(a.Device()), a.Profile
 	e.Evidence, e.Possession, e.Foreign = ledger.EvidenceOperator, ledger.PossessionAttested, true
-	e.Runs = []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	e.Runs = []ledger.Run{{First: op.at, Count: 1, Status: ledger.Good}}
 	return nil, nil
 }
 
@@ -132,8 +132,9 @@ func (s *State) foreignNameFree(device, key ledger.Hash, now ledger.Millis) (*re
 	return nil, nil
 }
 
-// foreign applies the publication of a foreign device.
-func (f *applier) foreign(e *ledger.Effects, a *ledger.Foreign, at uint64) error {
+// applyForeign applies the publication of a foreign device.
+func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
+	e, at := &op.Effects, op.at
 	k, refusal, err := f.st.foreignRecord(a, e.Time)
 	if refusal != nil || err != nil {
 		return orBadEntries(refusal, err)

@@ -30,16 +30,16 @@ func (val *validator) genesis(b *ledger.Block) error {
 		if x.Err != nil {
 			return bad("operation %d: %v", i, x.Err)
 		}
-		entry := &ledger.OpEntry{Tx: 0, Position: uint64(i), Body: body, Effects: ledger.Effects{Time: b.Header.Time}}
-		if err := g.check(uint16(i), x.Args, &entry.Effects); err != nil {
+		at := uint64(i) + 1
+		op := val.fold.newOperation(ledger.OpEntry{Position: uint64(i), Body: body}, x, at)
+		if err := g.check(&op); err != nil {
 			return bad("operation %d: %v", i, err)
 		}
-		entry.Effects.ProtocolVersion = g.consortium.RuleVersion
-		at := uint64(i) + 1
-		if err := val.fold.operation(entry, x, at); err != nil {
+		op.Effects.Time, op.Effects.ProtocolVersion = b.Header.Time, g.consortium.RuleVersion
+		if err := val.fold.apply(&op); err != nil {
 			return err
 		}
-		entries = append(entries, entry.Encode())
+		entries = append(entries, op.Encode())
 		verdicts[i] = ledger.Verdict{LogIndex: at}
 	}
 	if err := g.complete(); err != nil {
@@ -66,42 +66,44 @@ type genesis struct {
 	members    *ledger.MemberSet
 }
 
-func (g *genesis) check(position uint16, args any, e *ledger.Effects) error {
-	if position == 0 {
-		c, ok := args.(*ledger.Consortium)
-		if !ok {
-			return fmt.Errorf("the first operation must create the consortium")
-		}
-		return g.bootstrap(c)
+// check validates one operation and fills in its effects.
+func (g *genesis) check(op *operation) error {
+	if err := op.checkPosition(true); err != nil {
+		return err
 	}
-	id := ledger.RecordID(g.seed, position)
-	r := g.fold.st.registry
-	var refusal *reason.Error
-	switch a := args.(type) {
-	case *ledger.Organisation:
-		e.Owner = &id
-		refusal = r.organisation(id, a)
-	case *ledger.Namespace:
-		owner := a.Owner
-		e.Owner, e.Namespaces = &owner, []ledger.OrgID{id}
-		refusal = r.namespace(id, a)
-	case *ledger.LineKey:
-		owner := a.Owner
-		e.Owner = &owner
-		refusal = r.lineKey(a)
-	case *ledger.Source:
-	case *ledger.Deploy:
-		var err error
-		if refusal, err = g.fold.fork(1).deploy(a, provenance{}); err != nil {
-			return err
-		}
-	default:
-		return fmt.Errorf("the operation is not allowed in genesis")
-	}
+	refusal, err := op.handler.genesis(g, op, op.parsed.Args)
 	if refusal != nil {
 		return refusal
 	}
-	return nil
+	return err
+}
+
+// id returns the id of the organisation or namespace that an operation creates.
+func (g *genesis) id(op *operation) ledger.OrgID { return ledger.RecordID(g.seed, uint16(op.Position)) }
+
+func genesisOrganisation(g *genesis, op *operation, o *ledger.Organisation) (*reason.Error, error) {
+	op.Effects.Owner = new(g.id(op))
+	return g.fold.st.registry.organisation(g.id(op), o), nil
+}
+
+func genesisNamespace(g *genesis, op *operation, n *ledger.Namespace) (*reason.Error, error) {
+	op.Effects.Owner, op.Effects.Namespaces = new(n.Owner), []ledger.OrgID{g.id(op)}
+	return g.fold.st.registry.namespace(g.id(op), n), nil
+}
+
+func genesisLineKey(g *genesis, op *operation, l *ledger.LineKey) (*reason.Error, error) {
+	op.Effects.Owner = new(l.Owner)
+	return g.fold.st.registry.lineKey(l), nil
+}
+
+func genesisSource(*genesis, *operation, *ledger.Source) (*reason.Error, error) { return nil, nil }
+
+func genesisDeploy(g *genesis, _ *operation, d *ledger.Deploy) (*reason.Error, error) {
+	return g.fold.fork(1).deploy(d, provenance{})
+}
+
+func genesisConsortium(g *genesis, _ *operation, c *ledger.Consortium) (*reason.Error, error) {
+	return nil, g.bootstrap(c)
 }
 
 func (g *genesis) bootstrap(c *ledger.Consortium) error {

@@ -48,8 +48,9 @@ func (x *crossing) check(args any) *reason.Error {
 	}
 }
 
-// crossing validates an import or a relay.
-func (val *validator) crossing(tx *ledger.Parsed, args any) (*outcome, error) {
+// validateCrossing validates an import or a relay.
+func validateCrossing(val *validator, op *operation, args any) (*outcome, error) {
+	tx := op.tx
 	s, now := val.fold.st, val.header.Time
 	if a, ok := args.(*ledger.Import); ok {
 		if refusal := s.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised); refusal != nil {
@@ -69,8 +70,8 @@ func (val *validator) crossing(tx *ledger.Parsed, args any) (*outcome, error) {
 	return nil, x.failure
 }
 
-// crossing applies an import or a relay. An import costs as much work as an appointment.
-func (f *applier) crossing(args any) error {
+// applyCrossing applies an import or a relay. An import costs as much work as an appointment.
+func applyCrossing(f *applier, _ *operation, args any) error {
 	x := &crossing{st: f.st, now: f.head.Time}
 	if refusal := x.check(args); x.failure != nil {
 		return x.failure

@@ -9,10 +9,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// issue validates the publication of an operator certificate. The order of the checks is part of the protocol. The
+// validateIssue validates the publication of an operator certificate. The order of the checks is part of the protocol. The
 // check for a duplicate comes first, so that a service that resubmits after a crash learns that the certificate is
 // published.
-func (val *validator) issue(tx *ledger.Parsed, a *ledger.Issue, x *Examined, e *ledger.Effects) (*outcome, error) {
+func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, error) {
+	tx, x, e := op.tx, op.parsed, &op.Effects
 	s, cert, pub := val.fold.st, x.Certificate, ledger.PublicationOf(a)
 	if cert == nil {
 		return refuseError(x.NoParse), nil
@@ -160,18 +161,19 @@ func (s *State) listed(index uint64) (*record.OperatorCertificate, error) {
 	return c, err
 }
 
-// issue applies the publication of an operator certificate. It returns the status runs: first its own entry, then the
+// applyIssue applies the publication of an operator certificate. Its consequences are its own entry, then the
 // certificate that it replaces, if any.
-func (f *applier) issue(l *ledger.OpEntry, a *ledger.Issue, x *Examined, at uint64) ([]ledger.Run, error) {
-	e, cert, pub := &l.Effects, x.Certificate, ledger.PublicationOf(a)
+func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
+	x, at := op.parsed, op.at
+	e, cert, pub := &op.Effects, x.Certificate, ledger.PublicationOf(a)
 	if cert == nil || e.Owner == nil || e.ServiceKey == nil || (e.Device == nil) != (a.Device == nil) {
-		return nil, fmt.Errorf("%w: the effects do not match the operator certificate", ErrBadEntries)
+		return fmt.Errorf("%w: the effects do not match the operator certificate", ErrBadEntries)
 	}
 	if err := f.checkEvidence(pub, e, ledger.PossessionAttested); err != nil {
-		return nil, err
+		return err
 	}
-	if err := f.bind(l, pub, cert, at); err != nil {
-		return nil, err
+	if err := f.bind(&op.OpEntry, pub, cert, at); err != nil {
+		return err
 	}
 	rec := &record.OperatorCertificate{LogIndex: at, Key: x.SPKI, Owner: *e.Owner, CAKey: *e.Endorser, Issuer: *e.ServiceKey,
 		NotAfter: cert.NotAfter, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
@@ -180,14 +182,15 @@ func (f *applier) issue(l *ledger.OpEntry, a *ledger.Issue, x *Examined, at uint
 		rec.Device = *e.Device
 		replaced, err := f.attach(a, cert, rec)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		runs = append(runs, replaced...)
 	}
 	if err := f.indexOperator(rec, cert, f.st.registry.issuerBits(pub, cert)); err != nil {
-		return nil, err
+		return err
 	}
-	return runs, f.countIssued(rec)
+	op.consequences = runs
+	return f.countIssued(rec)
 }
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or

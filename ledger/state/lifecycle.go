@@ -324,9 +324,10 @@ func checkIdentityValid(k *record.Key) *reason.Error {
 	return nil
 }
 
-// lifecycleStep applies a lifecycle step. It recomputes the step's effects and checks that they match the log entry.
-func (f *applier) lifecycleStep(l *ledger.OpEntry, step ledger.LifecycleStep, x *Examined, at uint64) error {
-	e := &l.Effects
+// applyLifecycleStep applies a lifecycle step. It recomputes the step's effects and checks that they match the log entry.
+func applyLifecycleStep(f *applier, op *operation, step ledger.LifecycleStep) error {
+	at := op.at
+	e := &op.Effects
 	bad := func(err error) error { return fmt.Errorf("%w: a %s: %w", ErrBadEntries, step.Op(), err) }
 	k, refusal, err := f.st.currentDevice(step)
 	if err != nil {
@@ -349,14 +350,15 @@ func (f *applier) lifecycleStep(l *ledger.OpEntry, step ledger.LifecycleStep, x 
 	}
 	target, _ := step.Follows()
 	if a, ok := step.(*ledger.Rekey); ok {
-		if err := f.rekey(l, a, p, x, at); err != nil {
+		if err := f.rekey(&op.OpEntry, a, p, op.parsed, at); err != nil {
 			return err
 		}
 	}
 	f.changed(p.runs, at)
 	f.st.write(record.KindKey, target[:], p.key.Encode())
 	f.st.put(record.KindLifecycle, record.LifecycleKey(k.Device, at), record.Lifecycle{Op: step.Op()})
-	return nil
+	op.consequences, err = f.followDevice(step, e, at)
+	return err
 }
 
 // rekey applies the publication that is part of a rekey.

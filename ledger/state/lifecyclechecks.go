@@ -9,11 +9,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// lifecycleStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the device,
+// validateLifecycleStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the device,
 // the signers, the step itself, the new certificate of a rekey, and last the proof of possession, which is the most
 // expensive.
-func (val *validator) lifecycleStep(tx *ledger.Parsed, step ledger.LifecycleStep, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleStep) (*outcome, error) {
+	s, tx, e := val.fold.st, op.tx, &op.Effects
 	k, refusal, err := s.currentDevice(step)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (val *validator) lifecycleStep(tx *ledger.Parsed, step ledger.LifecycleStep
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	p, refusal := s.applyStep(step, k, by, at, val.header.Time)
+	p, refusal := s.applyStep(step, k, by, op.at, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -49,7 +49,7 @@ func (val *validator) lifecycleStep(tx *ledger.Parsed, step ledger.LifecycleStep
 			return refuse(reason.New(reason.PossessionProof, "")), nil
 		}
 	case *ledger.Rekey:
-		return val.rekey(tx, a, x, e)
+		return val.rekey(tx, a, op.parsed, e)
 	}
 	return nil, nil
 }

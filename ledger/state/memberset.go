@@ -100,9 +100,9 @@ func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	return (same || id(old) != id(now)) && (before.Equal(after) || before.ID() != after.ID())
 }
 
-// changeMembers schedules a member set for the next height. The signatures in the change and in the votes must together
+// enactMemberSet schedules a member set for the next height. The signatures in the change and in the votes must together
 // be sufficient, except in the dry run of a new proposal. An error means that the store failed.
-func (e *enactment) changeMembers(c *ledger.MemberSetChange) (*reason.Error, error) {
+func enactMemberSet(e *enactment, c *ledger.MemberSetChange) (*reason.Error, error) {
 	next, refusal, err := e.st.checkMemberSet(c)
 	if refusal != nil || err != nil {
 		return refusal, err
@@ -130,6 +130,10 @@ func changeIn(p *ledger.Propose) *ledger.MemberSetChange {
 		}
 	}
 	return nil
+}
+
+func memberSetKind(s *State, c *ledger.MemberSetChange) kind {
+	return kind{quorum, effectOf(c, s.registry.newestSet().MemberSet)}
 }
 
 // effectOf returns how a change of the member set affects privileges. Removing a member removes privileges. Adding a

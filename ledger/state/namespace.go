@@ -1,6 +1,8 @@
 package state
 
 import (
+	"fmt"
+
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -12,6 +14,26 @@ func (r *registry) activeNamespace(id ledger.OrgID) *record.GrantedNamespace {
 		return n
 	}
 	return nil
+}
+
+// applyNamespace applies a namespace in genesis.
+func applyNamespace(f *applier, op *operation, n *ledger.Namespace) error {
+	if len(op.Effects.Namespaces) != 1 {
+		return fmt.Errorf("%w: a namespace without an id", ErrBadEntries)
+	}
+	f.cloneRegistry()
+	f.putNamespace(op.Effects.Namespaces[0], &record.GrantedNamespace{Namespace: *n, LogIndex: op.at})
+	return nil
+}
+
+func namespaceKind(*State, *ledger.Namespace) kind { return kind{quorum, grantsPrivileges} }
+
+func enactNamespace(e *enactment, n *ledger.Namespace) (*reason.Error, error) {
+	if refusal := e.st.registry.namespace(e.id, n); refusal != nil {
+		return refusal, nil
+	}
+	e.putNamespace(e.id, &record.GrantedNamespace{Namespace: *n, LogIndex: e.by.logIndex, Decision: e.by.decision})
+	return nil, nil
 }
 
 // namespaceChange checks the transfer or end of a namespace.
@@ -35,15 +57,26 @@ func (r *registry) namespaceChange(c *ledger.NamespaceChange) *reason.Error {
 	return nil
 }
 
-// changeNamespace writes a change that the entry at log index at decided. The caller must have called cloneRegistry.
-func (f *applier) changeNamespace(c *ledger.NamespaceChange, at uint64) {
-	rec := *f.st.registry.namespaces[c.Namespace]
+func namespaceChangeKind(_ *State, c *ledger.NamespaceChange) kind {
+	if c.Action == ledger.EndNamespace {
+		return kind{quorum, removesPrivileges}
+	}
+	return kind{quorum, grantsPrivileges}
+}
+
+// enactNamespaceChange transfers or ends a namespace.
+func enactNamespaceChange(e *enactment, c *ledger.NamespaceChange) (*reason.Error, error) {
+	if refusal := e.st.registry.namespaceChange(c); refusal != nil {
+		return refusal, nil
+	}
+	rec := *e.st.registry.namespaces[c.Namespace]
 	if c.Action == ledger.TransferNamespace {
 		rec.Owner, rec.Evidence = *c.Owner, c.Evidence
 	} else {
-		rec.Ended = at
+		rec.Ended = e.by.decision
 	}
-	f.putNamespace(c.Namespace, &rec)
+	e.putNamespace(c.Namespace, &rec)
+	return nil, nil
 }
 
 // putNamespace writes a namespace to the registry and the state.

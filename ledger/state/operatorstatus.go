@@ -13,48 +13,16 @@ import (
 // certificates and of the key's other records come last, and only the applier computes them. The validator appends the
 // applier's result to the entry, and the reader compares it with the entry.
 
-// withOperators applies an operation whose effects have no runs of operator certificates yet, and returns those runs.
-func (f *applier) withOperators(l *ledger.OpEntry, x *Examined, at uint64) (runs []ledger.Run, err error) {
-	change, _ := x.Args.(*ledger.StatusChange)
-	issue, _ := x.Args.(*ledger.Issue)
-	switch direct := change != nil && l.Effects.Profile == ledger.OperatorProfile; {
-	case (direct || issue != nil) && len(l.Effects.Runs) > 0:
-		err = fmt.Errorf("%w: entry %d changes more than operator certificates", ErrBadEntries, at)
-	case issue != nil:
-		f.bulkRevocations = nil
-		runs, err = f.issue(l, issue, x, at)
-	case direct:
-		f.bulkRevocations = nil
-		runs, err = f.operatorChange(change, &l.Effects, at)
-	default:
-		if err = f.operation(l, x, at); err == nil {
-			runs, err = f.consequences(x.Args, &l.Effects, at)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	f.changed(runs, at)
-	for _, r := range runs {
-		if err := f.setRun(r.First, 1, r.Status); err != nil {
-			return nil, err
-		}
-	}
-	return runs, nil
-}
-
 // logged applies an operation from the log, and checks that it changes the operator certificates that its effects list.
-func (f *applier) logged(l *ledger.OpEntry, x *Examined, at uint64) error {
-	all := l.Effects.Runs
-	own, err := f.st.ownRuns(x.Args, &l.Effects, at)
+func (f *applier) logged(op *operation) error {
+	all := op.Effects.Runs
+	own, err := f.st.ownRuns(op.parsed.Args, &op.Effects, op.at)
 	if err != nil {
 		return err
 	}
-	rest := *l
-	rest.Effects.Runs = all[:own]
-	runs, err := f.withOperators(&rest, x, at)
-	if err == nil && !slices.Equal(runs, all[own:]) {
-		err = fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadEntries, at)
+	op.Effects.Runs = all[:own]
+	if err = f.apply(op); err == nil && !slices.Equal(op.consequences, all[own:]) {
+		err = fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadEntries, op.at)
 	}
 	return err
 }
@@ -82,11 +50,10 @@ func (s *State) ownRuns(args any, e *ledger.Effects, at uint64) (int, error) {
 	return len(e.Runs), nil
 }
 
-// consequences applies what an operation means for entries outside the record that it names, and returns their runs.
-func (f *applier) consequences(args any, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
-	runs, err := f.followDevice(args, e, at)
-	c, direct := args.(*ledger.StatusChange)
-	if err != nil || !direct || !blocklists(c) {
+// consequences applies what a status change means for entries outside its target, and returns their runs.
+func (f *applier) consequences(c *ledger.StatusChange, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
+	runs, err := f.followDevice(c, e, at)
+	if err != nil || !blocklists(c) {
 		return runs, err
 	}
 	key, err := f.st.keyIDOf(c.Target)

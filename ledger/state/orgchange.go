@@ -167,16 +167,16 @@ func (s *State) isMember(org ledger.OrgID) bool {
 		next != nil && slices.ContainsFunc(next.Members, of)
 }
 
-// changeAdmins validates an operation in which an organisation's admins change its admin keys.
-func (val *validator) changeAdmins(tx *ledger.Parsed, c *ledger.OrganisationChange, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validateOrganisationChange validates an operation in which an organisation's admins change its admin keys.
+func validateOrganisationChange(val *validator, op *operation, c *ledger.OrganisationChange) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
 	o := s.registry.orgs[c.Organisation]
 	switch {
 	case c.Granted():
 		return refuse(reason.New(reason.ByVoteOnly, "")), nil
 	case o == nil:
 		return refuse(reason.New(reason.UnknownOrganisation, "")), nil
-	case !s.enoughAdmins(c.Organisation, tx.Tx.Signers):
+	case !s.enoughAdmins(c.Organisation, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	case o.State == ledger.OrgSuspended: // its admin keys may have been stolen
 		return refuse(reason.New(reason.OrganisationState, "")), nil
@@ -229,9 +229,9 @@ func orRefuse(refusal *reason.Error, err error) (*outcome, error) {
 	return refuse(refusal), nil
 }
 
-// foldAdmins applies a change of admin keys that is not part of a proposal.
-func (f *applier) foldAdmins(l *ledger.OpEntry, c *ledger.OrganisationChange, at uint64) error {
-	e := &l.Effects
+// applyOrganisationChange applies a change of admin keys that is not part of a proposal.
+func applyOrganisationChange(f *applier, op *operation, c *ledger.OrganisationChange) error {
+	e := &op.Effects
 	if c.Granted() || e.Owner == nil || *e.Owner != c.Organisation || e.Authority != ledger.ByOwner {
 		return fmt.Errorf("%w: the effects do not match the change of admin keys", ErrBadEntries)
 	}
@@ -239,8 +239,23 @@ func (f *applier) foldAdmins(l *ledger.OpEntry, c *ledger.OrganisationChange, at
 		return orBadEntries(refusal, err)
 	}
 	f.cloneRegistry()
-	f.changeOrganisation(c, provenance{logIndex: at})
+	f.changeOrganisation(c, provenance{logIndex: op.at})
 	return nil
+}
+
+func organisationChangeKind(s *State, c *ledger.OrganisationChange) kind {
+	if o := s.registry.orgs[c.Organisation]; o != nil {
+		return kind{quorum, organisationEffect(o, c)}
+	}
+	return kind{quorum, grantsPrivileges} // The same proposal creates the organisation.
+}
+
+func enactOrganisationChange(e *enactment, c *ledger.OrganisationChange) (*reason.Error, error) {
+	if refusal, err := e.st.checkOrganisationChange(c); refusal != nil || err != nil {
+		return refusal, err
+	}
+	e.changeOrganisation(c, e.by)
+	return nil, nil
 }
 
 // changeOrganisation writes a change of an organisation. Removed admin keys stay in the registry, so that they cannot

@@ -38,9 +38,9 @@ func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool
 	return out, m, len(out) > 0
 }
 
-// propose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
-func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validatePropose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
+func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome, error) {
+	s, tx, at := val.fold.st, op.tx, op.at
 	by, refusal := s.authorOf(tx.Tx.Signers)
 	if len(by.members) > 1 || by.members == nil && !onlyInstalls(p) {
 		refusal = reason.New(reason.NotAMember, "")
@@ -60,12 +60,8 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	if refused, err := val.checkTextQuota(by, tx); refused != nil || err != nil {
 		return refused, err
 	}
-	m, err := s.Members()
-	if err != nil {
-		return nil, err
-	}
 	// Removing privileges must never be delayed, and granting them must wait for at least the consortium's delay.
-	need, refusal := s.registry.ballotOf(p, m, &s.channel)
+	need, refusal := val.fold.ballotOf(p)
 	switch {
 	case refusal != nil:
 		return refuse(refusal), nil
@@ -79,7 +75,7 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	}
 	attempt := val.fold.fork(len(p.Bodies)) // a dry run
 	attempt.dryRun = true
-	refusal, err = attempt.enact(by.proposal(p), provenance{logIndex: at, decision: at})
+	refusal, err := attempt.enact(by.proposal(p), provenance{logIndex: at, decision: at})
 	if refusal == nil && err == nil {
 		refusal, err = compile(p, val.facts)
 	}
@@ -89,7 +85,7 @@ func (val *validator) propose(tx *ledger.Parsed, p *ledger.Propose, at uint64, e
 	if refusal != nil {
 		return refuse(refusal), err
 	}
-	by.record(e)
+	by.record(&op.Effects)
 	return nil, err
 }
 
@@ -120,10 +116,10 @@ func (r *registry) mayPropose(by author) bool {
 	return own < limit && (all < ledger.MaxLiveProposals || own == 0)
 }
 
-// vote validates a vote.
-func (val *validator) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
-	by, m, ok := s.voters(tx.Tx.Signers)
+// validateVote validates a vote.
+func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
+	by, m, ok := s.voters(op.tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
@@ -134,10 +130,10 @@ func (val *validator) vote(tx *ledger.Parsed, v *ledger.Vote, at uint64, e *ledg
 	if p.Digest != v.Digest {
 		return refuse(reason.New(reason.ProposalDiffers, "")), nil
 	}
-	if refusal := signedVote(p, v, tx.Tx.Signers, m); refusal != nil {
+	if refusal := signedVote(p, v, op.tx.Tx.Signers, m); refusal != nil {
 		return refuse(refusal), nil
 	}
-	counted := s.registry.count(p, v, by, m, &s.channel, at)
+	counted := countVotes(val.fold, p, v, by, op.at)
 	again := !slices.ContainsFunc(by, func(n uint64) bool { return choiceOf(p, n) != v.Choice })
 	if again && counted.decision == 0 { // a repeated vote can still decide after other members have left
 		return refuse(reason.New(reason.VoteUnchanged, "")), nil
@@ -183,10 +179,10 @@ func (s *State) notOpen(index uint64) (*reason.Error, error) {
 	return reason.New(reason.ProposalDecided, "%s", p.State), nil
 }
 
-// withdraw validates the withdrawal of an open or waiting proposal by its proposer.
-func (val *validator) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.Effects) (*outcome, error) {
+// validateWithdraw validates the withdrawal of an open or waiting proposal by its proposer.
+func validateWithdraw(val *validator, op *operation, w *ledger.Withdraw) (*outcome, error) {
 	s := val.fold.st
-	by, refusal := s.authorOf(tx.Tx.Signers)
+	by, refusal := s.authorOf(op.tx.Tx.Signers)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -198,80 +194,72 @@ func (val *validator) withdraw(tx *ledger.Parsed, w *ledger.Withdraw, e *ledger.
 	if !by.made(p) {
 		return refuse(reason.New(reason.NotTheProposer, "")), nil
 	}
-	by.record(e)
+	by.record(&op.Effects)
 	return nil, nil
 }
 
-// registerLine validates the registration of a line key by an organisation's admins. It needs no vote, because the key
-// cannot exceed the organisation's own privileges.
-func (val *validator) registerLine(tx *ledger.Parsed, l *ledger.LineKey, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
-	if !s.enoughAdmins(l.Owner, tx.Tx.Signers) {
-		return refuse(reason.New(reason.NotAuthorised, "")), nil
+// recordedAuthor returns the author of the current transaction, and checks that an operation's effects name it.
+func recordedAuthor(f *applier, op *operation) (author, error) {
+	by, refusal := f.st.authorOf(f.tx.Tx.Signers)
+	if refusal != nil || !by.recorded(&op.Effects) {
+		return by, fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadEntries)
 	}
-	if refusal := s.registry.lineKey(l); refusal != nil {
-		return refuse(refusal), nil
-	}
-	if refusal := s.checkKeyLimit(l.Owner, 1); refusal != nil {
-		return refuse(refusal), nil
-	}
-	if refusal, err := s.checkUnpublished(l.Owner, l.SPKI); err != nil {
-		return nil, err
-	} else if refusal != nil {
-		return refuse(refusal), nil
-	}
-	owner := l.Owner
-	e.Owner, e.Authority = &owner, ledger.ByOwner
-	return nil, nil
+	return by, nil
 }
 
-// governed applies a proposal, vote or withdrawal.
-func (f *applier) governed(l *ledger.OpEntry, args any, at uint64) error {
-	signed, refusal := f.st.authorOf(f.tx.Tx.Signers)
-	if _, votes := args.(*ledger.Vote); refusal != nil || !signed.recorded(&l.Effects) || votes && signed.members == nil {
-		return fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadEntries)
-	}
-	if _, ends := args.(*ledger.Withdraw); !ends && signed.checkActive(f.st.registry) != nil {
-		return fmt.Errorf("%w: signed by an organisation that is not active", ErrBadEntries)
-	}
-	by := signed.members
-	m, err := f.st.Members()
+func applyPropose(f *applier, op *operation, p *ledger.Propose) error {
+	by, err := recordedAuthor(f, op)
 	if err != nil {
 		return err
 	}
-	f.cloneRegistry()
-	switch a := args.(type) {
-	case *ledger.Propose:
-		need, refusal := f.st.registry.ballotOf(a, m, &f.st.channel)
-		if refusal != nil {
-			return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
-		}
-		rec := signed.proposal(a)
-		rec.Digest, rec.Proposed, rec.State = ledger.Sum(l.Body), l.Effects.Time, ledger.ProposalOpen
-		rec.Votes, rec.Needed = []ledger.MemberVote{}, need.threshold
-		f.putProposal(at, rec)
-		return f.countText(signed)
-	case *ledger.Withdraw:
-		p := f.st.registry.proposals[a.Proposal]
-		if p == nil {
-			return fmt.Errorf("%w: the withdrawn proposal is not pending", ErrBadEntries)
-		}
-		rec := *p
-		rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, l.Effects.Time, at
-		f.putProposal(a.Proposal, &rec)
-		return nil
-	case *ledger.Vote:
-		p := f.st.registry.proposals[a.Proposal]
-		if p == nil || p.State != ledger.ProposalOpen || p.Digest != a.Digest {
-			return fmt.Errorf("%w: the vote is not on an open proposal", ErrBadEntries)
-		}
-		c := f.st.registry.count(p, a, by, m, &f.st.channel, at)
-		if c.decision != l.Effects.Decision {
-			return fmt.Errorf("%w: the decision does not match the votes", ErrBadEntries)
-		}
-		return f.voted(a.Proposal, c, at)
+	if refusal := by.checkActive(f.st.registry); refusal != nil {
+		return orBadEntries(refusal, nil)
 	}
-	return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadEntries, args)
+	need, refusal := f.ballotOf(p)
+	if refusal != nil {
+		return orBadEntries(refusal, nil)
+	}
+	rec := by.proposal(p)
+	rec.Digest, rec.Proposed, rec.State = ledger.Sum(op.Body), op.Effects.Time, ledger.ProposalOpen
+	rec.Votes, rec.Needed = []ledger.MemberVote{}, need.threshold
+	f.cloneRegistry()
+	f.putProposal(op.at, rec)
+	return f.countText(by)
+}
+
+func applyWithdraw(f *applier, op *operation, w *ledger.Withdraw) error {
+	if _, err := recordedAuthor(f, op); err != nil {
+		return err
+	}
+	p := f.st.registry.proposals[w.Proposal]
+	if p == nil {
+		return fmt.Errorf("%w: the withdrawn proposal is not pending", ErrBadEntries)
+	}
+	rec := *p
+	rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, op.Effects.Time, op.at
+	f.cloneRegistry()
+	f.putProposal(w.Proposal, &rec)
+	return nil
+}
+
+func applyVote(f *applier, op *operation, v *ledger.Vote) error {
+	by, err := recordedAuthor(f, op)
+	if err != nil {
+		return err
+	}
+	if by.members == nil {
+		return fmt.Errorf("%w: the voters are not members", ErrBadEntries)
+	}
+	p := f.st.registry.proposals[v.Proposal]
+	if p == nil || p.State != ledger.ProposalOpen || p.Digest != v.Digest {
+		return fmt.Errorf("%w: the vote is not on an open proposal", ErrBadEntries)
+	}
+	c := countVotes(f, p, v, by.members, op.at)
+	if c.decision != op.Effects.Decision {
+		return fmt.Errorf("%w: the decision does not match the votes", ErrBadEntries)
+	}
+	f.cloneRegistry()
+	return f.voted(v.Proposal, c, op.at)
 }
 
 // A tally is the state of a proposal after a vote.
@@ -281,16 +269,16 @@ type tally struct {
 	delayTooShort bool // the proposal now grants privileges, and its delay is below the minimum
 }
 
-// count returns the tally of a proposal after the members in by have cast the vote v.
-func (r *registry) count(p *record.Proposal, v *ledger.Vote, by []uint64, m *ledger.MemberSet, c *record.Channel, at uint64) tally {
-	rec := *p
+// countVotes returns the tally of a proposal after the members in by have cast the vote v.
+func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at uint64) tally {
+	rec, m := *p, f.st.registry.newestSet().MemberSet
 	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool { return slices.Contains(by, x.Member) })
 	for _, n := range by {
 		rec.Votes = append(rec.Votes, ledger.MemberVote{Member: n, Choice: v.Choice, LogIndex: at})
 	}
 	slices.SortFunc(rec.Votes, func(a, b ledger.MemberVote) int { return cmp.Compare(a.Member, b.Member) })
 	signVotes(&rec, v, by, m)
-	need, refusal := r.ballotOf(&rec.Propose, m, c)
+	need, refusal := f.ballotOf(&rec.Propose)
 	if refusal != nil { // cannot happen, because this was checked when the proposal was made
 		return tally{rec: rec}
 	}
@@ -308,7 +296,7 @@ func (r *registry) count(p *record.Proposal, v *ledger.Vote, by []uint64, m *led
 	// rejection never approves one.
 	switch {
 	case v.Choice == ledger.Approve && approved >= need.threshold && signedEnough(&rec, m):
-		return tally{rec, ledger.Approved, need.grants && rec.Delay < c.Delay}
+		return tally{rec, ledger.Approved, need.grants && rec.Delay < f.st.channel.Delay}
 	case v.Choice == ledger.Reject && uint64(len(m.Members))-rejected < need.threshold:
 		return tally{rec: rec, decision: ledger.Rejected}
 	}

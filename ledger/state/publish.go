@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -9,10 +10,14 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// publish validates a publication. The order of the checks is part of the protocol, because the first failure
+// validatePublish validates a publication. The order of the checks is part of the protocol, because the first failure
 // determines the result.
-func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined, at uint64, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome, error) {
+	s, x, e := val.fold.st, op.parsed, &op.Effects
+	tx := val.endorsed(op.tx, int(op.Position), e)
+	if tx == nil {
+		return refuse(reason.New(reason.HeldBack, "")), nil
+	}
 	if p.Commitment != nil {
 		return refuse(reason.New(reason.Reserved, "commitment form")), nil
 	}
@@ -73,7 +78,7 @@ func (val *validator) publish(tx *ledger.Parsed, p *ledger.Publish, x *Examined,
 	if refused := v.signed(x, val.facts); refused != nil {
 		return refused, nil
 	}
-	e.Runs = []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	e.Runs = []ledger.Run{{First: op.at, Count: 1, Status: ledger.Good}}
 	e.Profile, e.Device, e.Unproven = p.Profile, &device, startsUnproven(known, e)
 	if known != nil && !known.HolderID.IsZero() {
 		e.HolderID = &known.HolderID
@@ -311,4 +316,132 @@ func (s *State) writeCounts() {
 		s.put(record.KindUsage, []byte(key), *u)
 	}
 	s.counts = nil
+}
+
+func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
+	x, at := op.parsed, op.at
+	e, cert := &op.Effects, x.Certificate
+	if cert == nil {
+		return fmt.Errorf("%w: %w", ErrBadEntries, x.NoParse)
+	}
+	if e.Owner == nil || e.Endorser == nil || e.Device == nil {
+		return fmt.Errorf("%w: the publication has no owner, endorser or device", ErrBadEntries)
+	}
+	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
+		return fmt.Errorf("%w: a publication must set only its own status, to good", ErrBadEntries)
+	}
+	if err := f.checkEvidence(p, e, ledger.PossessionRequest, unprovenPossession(p.Attested)); err != nil {
+		return err
+	}
+	if err := f.bind(&op.OpEntry, p, cert, at); err != nil {
+		return err
+	}
+	issuer := f.st.registry.issuerBits(p, cert)
+	k, err := f.st.keyRecordFor(*e.Owner, x.SPKI)
+	if err != nil {
+		return err
+	}
+	if e.Unproven != startsUnproven(k, e) {
+		return fmt.Errorf("%w: the publication names the wrong kind of key record", ErrBadEntries)
+	}
+	if k != nil || p.CA != nil {
+		taken, err := f.st.certIDTaken(cert, issuer)
+		if err != nil {
+			return err
+		}
+		if taken {
+			return fmt.Errorf("%w: a CertID is published twice", ErrBadEntries)
+		}
+	}
+	if k == nil {
+		if k, err = f.newKeyRecord(x.SPKI, e); err != nil {
+			return err
+		}
+		f.st.write(record.KindDevice, e.Device[:], record.Device{LogIndex: at}.Encode())
+	}
+	switch {
+	case k.Owner != *e.Owner || k.Device != *e.Device || len(k.Certificates) >= record.MaxCertificatesPerKey:
+		return fmt.Errorf("%w: the key has another owner or device, or too many certificates", ErrBadEntries)
+	case k.Retired || k.Successor != nil:
+		return fmt.Errorf("%w: the publication's key is retired or superseded", ErrBadEntries)
+	case !sameOrg(e.HolderID, k.HolderID):
+		return fmt.Errorf("%w: the publication names the wrong holder", ErrBadEntries)
+	}
+	return f.certify(k, e, x, issuer, at)
+}
+
+// certify adds the certificate published at a log index to its key's record, indexes it, and counts it against the
+// quotas. issuer is the issuer's public key.
+func (f *applier) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
+	cert := x.Certificate
+	info := record.CertificateInfo{LogIndex: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
+	counted := [][]byte{e.Owner[:]}
+	if e.Endorser != nil {
+		info.Endorser, counted = *e.Endorser, [][]byte{e.Endorser[:], e.Owner[:]}
+	}
+	k.Certificates = append(k.Certificates, info)
+	f.st.write(record.KindKey, k.ID[:], k.Encode())
+	if k.Unproven() {
+		f.st.put(record.KindUnprovenDER, info.DER[:], k.ID)
+	}
+	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
+		Endorser: info.Endorser, Published: e.Time, NotAfter: info.NotAfter}
+	if e.Batch != nil {
+		rec.Batch = e.Batch[:]
+		if err := f.addToBatch(e, at); err != nil {
+			return err
+		}
+	}
+	f.st.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
+	if err := f.certIDs(cert, issuer, at); err != nil {
+		return err
+	}
+	return f.count(counted, e.Time, at)
+}
+
+// count counts the publication at a log index against the quotas of keys or organisations. The first is its endorser.
+func (f *applier) count(counted [][]byte, now ledger.Millis, at uint64) error {
+	for i, key := range counted {
+		u, err := f.st.usage(key, now.Day())
+		if err != nil {
+			return err
+		}
+		u.Published, u.Total = u.Published+1, u.Total+1
+		if i == 0 {
+			f.recordEndorsement(key, &u, at)
+		}
+		f.st.setUsage(key, u)
+	}
+	return nil
+}
+
+// sameOrg reports whether an organisation in effects equals one in a record. A nil e and a zero r both mean none.
+func sameOrg(e *ledger.OrgID, r ledger.OrgID) bool {
+	if e == nil {
+		return r.IsZero()
+	}
+	return *e == r && !r.IsZero()
+}
+
+// certIDs indexes a certificate under its OCSP CertIDs (RFC 6960 section 4.1.1). A self-issued certificate is its own
+// issuer.
+func (f *applier) certIDs(cert *profile.Certificate, issuer []byte, at uint64) error {
+	if cert.SharesSerialNumber() {
+		return nil // OCSP must not answer for one device with the status of another.
+	}
+	records, err := record.NewCertIDs(f.st.raw, cert.Issuer, issuer, cert.Serial, at)
+	for _, r := range records {
+		f.st.write(record.KindCertID, r.Key, r.Value)
+	}
+	return err
+}
+
+// certIDTaken reports whether a certificate's CertID is in use. It checks one hash algorithm, because the others would
+// give the same answer.
+func (s *State) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
+	const sha256ID = 2
+	name, key := ledger.Sum(cert.Issuer), ledger.Sum(issuer)
+	_, taken, err := record.FindCertID(s.raw, sha256ID, name[:], key[:], cert.Serial)
+	return taken, err
 }

@@ -16,6 +16,7 @@ type reader struct {
 	*applier
 	txAt      uint64 // log index of the current transaction
 	txEntry   *ledger.TxEntry
+	op        operation // the current operation; see validator.op
 	writes    awaitedWrites
 	accepted  []uint64      // positions of its accepted operations that have not been read yet
 	envelopes []ledger.Hash // Merkle leaf hashes of the block's logged transactions, in order
@@ -62,7 +63,11 @@ func (r *reader) entry(raw []byte) error {
 		if err != nil {
 			return bad(err)
 		}
-		if err := r.logged(e.Op, x, at); err != nil {
+		r.op = r.newOperation(*e.Op, x, at)
+		if err := r.op.checkPosition(r.head.Height == 0); err != nil {
+			return bad(err)
+		}
+		if err := r.logged(&r.op); err != nil {
 			return err
 		}
 		if err := r.awaitWrites(e.Op, x, at); err != nil {
@@ -74,7 +79,7 @@ func (r *reader) entry(raw []byte) error {
 		if e.Op.Effects.ProtocolVersion != r.st.channel.ProtocolVersion {
 			return bad(fmt.Errorf("it names the wrong protocol version %d", e.Op.Effects.ProtocolVersion))
 		}
-		r.bill.waive(x.Args, raw)
+		r.bill.waive(&r.op, raw)
 		r.append(raw)
 		return nil
 	}
@@ -137,7 +142,7 @@ func (r *reader) expected(l *ledger.OpEntry) (*Examined, error) {
 	if l.Effects.Unproven && !publishes {
 		return nil, fmt.Errorf("an operation that cannot publish an unproven key")
 	}
-	return x, r.checkPosition(x, l.Position)
+	return x, nil
 }
 
 // checkBulkRevocations checks that the bulk revocations in an entry's effects are those that applying it produced.
@@ -150,32 +155,6 @@ func (r *reader) checkBulkRevocations(l *ledger.OpEntry, x *Examined) error {
 	}
 	if _, vote := x.Args.(*ledger.Vote); vote && (l.Effects.Authority == ledger.ByQuorum) != (len(r.bulkRevocations) > 0) {
 		return fmt.Errorf("the vote's authority does not match its bulk revocations")
-	}
-	return nil
-}
-
-// checkPosition checks that an operation is allowed at its position, in the genesis block or after it.
-func (r *reader) checkPosition(x *Examined, position uint64) error {
-	genesis := r.head.Height == 0
-	switch x.Args.(type) {
-	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.Propose, *ledger.Vote, *ledger.Withdraw, *ledger.OrganisationChange,
-		*ledger.BulkRevocation, *ledger.Channel, *ledger.CA, *ledger.CrashStatement, *ledger.Rework, ledger.LifecycleStep:
-		if genesis {
-			return fmt.Errorf("the operation is not allowed in genesis")
-		}
-	case *ledger.Call, *ledger.Appoint, *ledger.CallRightChange, *ledger.Import, *ledger.Relay:
-		if genesis {
-			return fmt.Errorf("genesis cannot call contracts or appoint keys")
-		}
-	case *ledger.LineKey, *ledger.Source:
-		if genesis && position == 0 {
-			return fmt.Errorf("a genesis operation is out of place")
-		}
-	default:
-		_, founds := x.Args.(*ledger.Consortium)
-		if !genesis || founds != (position == 0) {
-			return fmt.Errorf("a genesis operation is out of place")
-		}
 	}
 	return nil
 }

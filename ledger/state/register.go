@@ -1,14 +1,11 @@
 package state
 
 import (
-	"context"
-	"encoding/binary"
 	"fmt"
-	"iter"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // cloneRegistry gives this layer its own copy of the registry, so that changes do not affect other states.
@@ -17,35 +14,67 @@ func (f *applier) cloneRegistry() *registry {
 	return f.st.registry
 }
 
-// register applies a registration made in genesis or by an organisation's admins.
-func (f *applier) register(l *ledger.OpEntry, args any, at uint64) error {
-	e := &l.Effects
-	f.cloneRegistry()
-	switch a := args.(type) {
-	case *ledger.Consortium:
-		return f.bootstrap(a, at)
-	case *ledger.Organisation:
-		if e.Owner == nil {
-			return fmt.Errorf("%w: an organisation without an id", ErrBadEntries)
-		}
-		f.addOrganisation(*e.Owner, a, provenance{logIndex: at})
-	case *ledger.Namespace:
-		if len(e.Namespaces) != 1 {
-			return fmt.Errorf("%w: a namespace without an id", ErrBadEntries)
-		}
-		f.addNamespace(e.Namespaces[0], a, provenance{logIndex: at})
-	case *ledger.CA:
-		return f.addCA(a, at)
-	case *ledger.LineKey:
-		f.addKey(&record.RegisteredKey{Role: record.KeyRoleLine, Owner: a.Owner, SPKI: a.SPKI, Line: a, LogIndex: at})
-		f.addInitialRights(a)
-	default:
-		return fmt.Errorf("%w: cannot apply an operation of type %T", ErrBadEntries, args)
+// applyOrganisation applies an organisation in genesis.
+func applyOrganisation(f *applier, op *operation, o *ledger.Organisation) error {
+	if op.Effects.Owner == nil {
+		return fmt.Errorf("%w: an organisation without an id", ErrBadEntries)
 	}
+	f.cloneRegistry()
+	f.addOrganisation(*op.Effects.Owner, o, provenance{logIndex: op.at})
 	return nil
 }
 
-func (f *applier) bootstrap(c *ledger.Consortium, at uint64) error {
+// organisationKind lets a majority admit an observer, which receives no privileges that others rely on.
+func organisationKind(_ *State, o *ledger.Organisation) kind {
+	if o.Observer() && o.AllowanceMiB == 0 {
+		return kind{majority, neutral}
+	}
+	return kind{quorum, grantsPrivileges}
+}
+
+func enactOrganisation(e *enactment, o *ledger.Organisation) (*reason.Error, error) {
+	if refusal := e.st.registry.organisation(e.id, o); refusal != nil {
+		return refusal, nil
+	}
+	if refusal, err := e.st.checkUnpublished(e.id, o.AdminKeys...); refusal != nil || err != nil {
+		return refusal, err
+	}
+	e.addOrganisation(e.id, o, e.by)
+	return nil, nil
+}
+
+// validateLineKey validates the registration of a line key by an organisation's admins. It needs no vote, because the key
+// cannot exceed the organisation's own privileges.
+func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome, error) {
+	s, e := val.fold.st, &op.Effects
+	if !s.enoughAdmins(l.Owner, op.tx.Tx.Signers) {
+		return refuse(reason.New(reason.NotAuthorised, "")), nil
+	}
+	if refusal := s.registry.lineKey(l); refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := s.checkKeyLimit(l.Owner, 1); refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal, err := s.checkUnpublished(l.Owner, l.SPKI); err != nil {
+		return nil, err
+	} else if refusal != nil {
+		return refuse(refusal), nil
+	}
+	owner := l.Owner
+	e.Owner, e.Authority = &owner, ledger.ByOwner
+	return nil, nil
+}
+
+func applyLineKey(f *applier, op *operation, l *ledger.LineKey) error {
+	f.cloneRegistry()
+	f.addKey(&record.RegisteredKey{Role: record.KeyRoleLine, Owner: l.Owner, SPKI: l.SPKI, Line: l, LogIndex: op.at})
+	f.addInitialRights(l)
+	return nil
+}
+
+func applyConsortium(f *applier, op *operation, c *ledger.Consortium) error {
+	at := op.at
 	m, err := newMemberSet(record.StoredMemberSet{Document: c.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: at})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, err)
@@ -53,7 +82,7 @@ func (f *applier) bootstrap(c *ledger.Consortium, at uint64) error {
 	ch := &f.st.channel
 	ch.Consortium, ch.Name, ch.ProtocolVersion, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion, c.MemberSet, c.Main
 	ch.MainSet = c.MainSet
-	f.st.registry.addMemberSet(m)
+	f.cloneRegistry().addMemberSet(m)
 	f.addGovernance(m)
 	return nil
 }
@@ -64,7 +93,7 @@ type provenance struct {
 	decision uint64 // log index of the deciding vote, if there was a proposal
 }
 
-// addOrganisation writes an organisation and its admin keys. Like addNamespace and addKey, it requires that the caller
+// addOrganisation writes an organisation and its admin keys. Like addKey, it requires that the caller
 // has called cloneRegistry.
 func (f *applier) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by provenance) {
 	f.putOrganisation(id, &record.Org{Organisation: *o, LogIndex: by.logIndex, Decision: by.decision})
@@ -74,133 +103,8 @@ func (f *applier) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by pr
 	}
 }
 
-func (f *applier) addNamespace(id ledger.OrgID, n *ledger.Namespace, by provenance) {
-	f.putNamespace(id, &record.GrantedNamespace{Namespace: *n, LogIndex: by.logIndex, Decision: by.decision})
-}
-
 func (f *applier) addKey(k *record.RegisteredKey) {
 	id := ledger.Sum(k.SPKI)
 	f.st.registry.keys[id] = k
 	f.st.put(record.KindRegistry, id[:], k)
-}
-
-// Loader is a Store that can iterate over its records in key order.
-type Loader interface {
-	Store
-	Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error]
-}
-
-// Load reads the final state from a store. It loads the registry into memory, and rebuilds the filter and the status
-// tree. frontier is the right edge of the Merkle tree at the store's size.
-func Load(store Loader, frontier tlog.Frontier) (*State, error) {
-	s, err := LoadWithoutFilter(store, frontier)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.LoadFilter(context.Background(), store); err != nil {
-		return nil, fmt.Errorf("loading the state: %w", err)
-	}
-	return s, nil
-}
-
-// LoadWithoutFilter is like Load, but skips the only step that reads a record for every certificate. The state gives
-// the same answers, but reads the store more often until [State.LoadFilter] has finished.
-func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
-	s := Empty(store)
-	s.frontier, s.filter.partial = frontier, true
-	if ok, err := s.get(record.KindChannel, nil, &s.channel); err != nil || !ok {
-		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
-	}
-	if s.channel.Size != frontier.Size() {
-		return nil, fmt.Errorf("loading the state: the records cover %d log entries, but the tiles cover %d", s.channel.Size, frontier.Size())
-	}
-	if err := s.loadMemberSets(store); err != nil {
-		return nil, fmt.Errorf("loading the state: the member sets: %w", err)
-	}
-	err := firstError(
-		load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) { s.registry.orgs[ledger.OrgID(k)] = v }),
-		load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) { s.registry.add(ledger.OrgID(k), v) }),
-		load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) { s.registry.keys[ledger.Hash(k)] = v }),
-		load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) { s.registry.putCA(ledger.Hash(k), v) }),
-		load(store, record.KindProposal, 8, func(k []byte, v *record.Proposal) {
-			if v.State.Live() {
-				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
-			}
-		}),
-		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
-		s.loadRules(store), s.loadCrashes(store), s.loadChunks(store))
-	if err != nil {
-		return nil, fmt.Errorf("loading the state: %w", err)
-	}
-	return s, nil
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func load[T any](store Loader, kind record.Kind, size int, add func(key []byte, v *T)) error {
-	for rec, err := range store.Records(kind, nil) {
-		if err != nil {
-			return err
-		}
-		if len(rec.Key) != size {
-			return fmt.Errorf("a %q record with a key of %d bytes", kind, len(rec.Key))
-		}
-		v := new(T)
-		if err := ledger.Decode(rec.Value, v); err != nil {
-			return fmt.Errorf("a %q record: %w", kind, err)
-		}
-		add(rec.Key, v)
-	}
-	return nil
-}
-
-// LoadFilter reads the store's keys into the filter that s shares with the states that follow it. It may run while
-// another goroutine uses those states and writes their records, if the store allows that.
-func (s *State) LoadFilter(ctx context.Context, store Loader) error {
-	stored := NewFilter()
-	for _, kind := range []record.Kind{record.KindKey, record.KindDevice, record.KindCertID, record.KindUnprovenKey, record.KindOperatorDER} {
-		for rec, err := range store.Records(kind, nil) {
-			if err := firstError(err, ctx.Err()); err != nil {
-				return err
-			}
-			if !filtered(kind, rec.Key) {
-				continue
-			}
-			if len(rec.Key) != len(ledger.Hash{}) {
-				return fmt.Errorf("a %q record with a key of %d bytes", kind, len(rec.Key))
-			}
-			stored.insert(rec.Key)
-		}
-	}
-	s.filter.stored.Store(stored)
-	return nil
-}
-
-// loadChunks rebuilds the status tree. Chunks that were never written are all zeros.
-func (s *State) loadChunks(store Loader) error {
-	// The last epoch covers all entries before itself.
-	n := ledger.Chunks(s.channel.Size - 1)
-	var zero ledger.Chunk
-	hashes := make([]ledger.Hash, n)
-	for i := range hashes {
-		hashes[i] = tlog.LeafHash(zero[:])
-	}
-	for rec, err := range store.Records(record.KindChunk, nil) {
-		if err != nil {
-			return err
-		}
-		if len(rec.Key) != 8 || len(rec.Value) != ledger.ChunkSize || binary.BigEndian.Uint64(rec.Key) >= n {
-			return fmt.Errorf("status chunk %x does not belong to a log of %d entries", rec.Key, s.channel.Size)
-		}
-		hashes[binary.BigEndian.Uint64(rec.Key)] = tlog.LeafHash(rec.Value)
-	}
-	s.chunks = tlog.NewChunkTree(hashes)
-	return nil
 }

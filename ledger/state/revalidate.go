@@ -272,7 +272,7 @@ func (a *revalidator) operation(val *validator, position int, at uint64) ([]byte
 	if position >= a.covered {
 		return nil, &outcome{code: reason.WeightExceeded}, nil
 	}
-	return val.operation(a.tx, position, a.tx.Bodies[position], a.at, at)
+	return val.operation(a.tx, position, a.at, at)
 }
 
 // checkable reports whether the known bodies suffice to revalidate the refusal at a position. Whether the weight was

@@ -13,14 +13,15 @@ import (
 // ordinary rekey that the old key does not sign. The approval stands in for the admins' signatures, and the batch's
 // line key endorses the new certificate.
 
-// approveRework validates the approval of a rework batch.
-func (val *validator) approveRework(tx *ledger.Parsed, a *ledger.Rework, e *ledger.Effects) (*outcome, error) {
+// validateRework validates the approval of a rework batch.
+func validateRework(val *validator, op *operation, a *ledger.Rework) (*outcome, error) {
+	e := &op.Effects
 	s, id := val.fold.st, a.Batch()
 	line := s.registry.keys[a.LineKey]
 	switch {
 	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return refuse(reason.New(reason.NotAPublisher, "")), nil
-	case !s.enoughAdmins(line.Owner, tx.Tx.Signers):
+	case !s.enoughAdmins(line.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	case !s.mayDispose(line.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
@@ -32,17 +33,18 @@ func (val *validator) approveRework(tx *ledger.Parsed, a *ledger.Rework, e *ledg
 	return nil, nil
 }
 
-// approveRework applies an approval. It creates the batch's record if no slice is on the log yet.
-func (f *applier) approveRework(l *ledger.OpEntry, a *ledger.Rework, at uint64) error {
+// applyRework applies an approval. It creates the batch's record if no slice is on the log yet.
+func applyRework(f *applier, op *operation, a *ledger.Rework) error {
+	at := op.at
 	id := a.Batch()
-	if err := f.manifest(l, &ledger.Manifest{LineKey: a.LineKey, Nonce: a.Nonce}, at); err != nil {
+	if err := applyManifest(f, op, &ledger.Manifest{LineKey: a.LineKey, Nonce: a.Nonce}); err != nil {
 		return fmt.Errorf("an approval of a rework batch: %w", err)
 	}
 	b, err := f.st.batch(id[:])
 	if err != nil {
 		return err
 	}
-	b.Rework = &ledger.Approval{Root: a.Root, Before: min(a.Before, at), Expires: l.Effects.Time + ledger.ReworkWindow}
+	b.Rework = &ledger.Approval{Root: a.Root, Before: min(a.Before, at), Expires: op.Effects.Time + ledger.ReworkWindow}
 	f.st.put(record.KindBatch, id[:], *b)
 	return nil
 }

@@ -70,8 +70,9 @@ func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.
 	return contract.Signer{Kind: contract.DeviceKey, KeyID: id, Organisation: d.Holder, Device: d}, nil
 }
 
-// appoint validates an appointment or a withdrawal.
-func (val *validator) appoint(tx *ledger.Parsed, a *ledger.Appoint, e *ledger.Effects) (*outcome, error) {
+// validateAppoint validates an appointment or a withdrawal.
+func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome, error) {
+	tx, e := op.tx, &op.Effects
 	s, now := val.fold.st, val.header.Time
 	e.Authority = ledger.ByOwner
 	var service ledger.Hash
@@ -122,9 +123,9 @@ func (s *State) checkAppointmentWork(org ledger.OrgID, now ledger.Millis) (*outc
 	return nil, err
 }
 
-// appoint applies an appointment or a withdrawal.
-func (f *applier) appoint(l *ledger.OpEntry, a *ledger.Appoint) error {
-	list, refusal, err := f.st.appointed(a, l.Effects.Authority, f.head.Time)
+// applyAppoint applies an appointment or a withdrawal.
+func applyAppoint(f *applier, op *operation, a *ledger.Appoint) error {
+	list, refusal, err := f.st.appointed(a, op.Effects.Authority, f.head.Time)
 	if refusal != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
 	}

@@ -122,6 +122,24 @@ func compile(p *ledger.Propose, facts Facts) (*reason.Error, error) {
 	return nil, nil
 }
 
+func ruleKind(s *State, a *ledger.RuleChange) kind {
+	switch {
+	case a.Narrows():
+		return kind{quorum, removesPrivileges}
+	case s.registry.book.restores(a, &s.channel):
+		return kind{quorum, neutral}
+	}
+	return kind{quorum, grantsPrivileges}
+}
+
+func enactRule(e *enactment, a *ledger.RuleChange) (*reason.Error, error) {
+	if refusal := e.st.registry.rule(a); refusal != nil {
+		return refusal, nil
+	}
+	e.setRule(a, e.by)
+	return nil, nil
+}
+
 // setRule applies a checked change of an admission rule. The caller must have called cloneRegistry.
 func (f *applier) setRule(a *ledger.RuleChange, by provenance) {
 	book, from := f.st.registry.book, f.head.Height+1

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -11,9 +12,9 @@ import (
 // suspendWindow is how long after a publication its line key may suspend it.
 const suspendWindow ledger.Millis = 7 * 24 * 60 * 60 * 1000
 
-// statusChange validates a revocation, suspension or resumption.
-func (val *validator) statusChange(tx *ledger.Parsed, c *ledger.StatusChange, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+// validateStatusChange validates a revocation, suspension or resumption.
+func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange) (*outcome, error) {
+	s, tx, e := val.fold.st, op.tx, &op.Effects
 	if !available(c.Scope) {
 		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope)), nil
 	}
@@ -237,4 +238,116 @@ func step(t *record.EntryStatus, c *ledger.StatusChange, by ledger.Authority) (l
 		}
 		return ledger.Good, nil
 	}
+}
+
+// applyStatusChange applies a revocation, suspension or resumption.
+func applyStatusChange(f *applier, op *operation, c *ledger.StatusChange) (err error) {
+	e := &op.Effects
+	if e.Profile == ledger.OperatorProfile {
+		if len(e.Runs) > 0 {
+			return fmt.Errorf("%w: it changes more than operator certificates", ErrBadEntries)
+		}
+		op.consequences, err = f.operatorChange(c, e, op.at)
+		return err
+	}
+	k, err := f.st.Key(c.Target)
+	if err != nil {
+		return err
+	}
+	if k == nil {
+		return fmt.Errorf("%w: a status change of an unknown key", ErrBadEntries)
+	}
+	if err := checkRuns(e.Runs, k, c); err != nil {
+		return err
+	}
+	f.applyChange(k, c, e, op.at)
+	f.changed(e.Runs, op.at)
+	if e.Authority == ledger.ByLineKey && e.Endorser != nil {
+		u, err := f.st.usage(e.Endorser[:], e.Time.Day())
+		if err != nil {
+			return err
+		}
+		u.Suspended++
+		f.st.setUsage(e.Endorser[:], u)
+	}
+	op.consequences, err = f.consequences(c, e, op.at)
+	return err
+}
+
+// applyChange writes the statuses that e.Runs lists into a key's record.
+func (f *applier) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
+	if blocklists(c) {
+		k.Blocklisted = true
+	}
+	for _, t := range targets(k, c) {
+		for _, r := range e.Runs {
+			if t.logIndex < r.First || t.logIndex-r.First >= r.Count {
+				continue
+			}
+			// Blocklisting a key also lists certificates that are already revoked. They keep their original reason.
+			if t.Status == ledger.Revoked && c.Reason != ledger.KeyCompromise {
+				continue
+			}
+			if t.Status == ledger.Revoked {
+				// The reason becomes keyCompromise, but the time and authority stay. Otherwise a thief of the key could
+				// move the revocation to a later date.
+				t.Cause, t.Reason = at, c.Reason
+				continue
+			}
+			by := e.Authority
+			switch {
+			case keepsQuorum(k, t, r.Status):
+				by = ledger.ByQuorum
+			case endsWithKey(k, t, c):
+				by = ledger.BySelf
+			}
+			*t.EntryStatus = record.EntryStatus{Status: r.Status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: by}
+			if r.Status == ledger.Good {
+				t.Reason, t.Authority = 0, 0
+			}
+		}
+	}
+	f.st.write(record.KindKey, k.ID[:], k.Encode())
+}
+
+// keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended
+// it. This stops an owner from evading the suspension by blocklisting the key and rekeying the device.
+func keepsQuorum(k *record.Key, t target, to ledger.Status) bool {
+	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && to == ledger.Revoked &&
+		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
+}
+
+// endsWithKey reports whether an activation ends only because its key is blocklisted, or its identity revoked. That is
+// no decision against the operator, so the operator may activate the device again once it has a new key.
+func endsWithKey(k *record.Key, t target, c *ledger.StatusChange) bool {
+	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && c.Action == ledger.Revoke && c.Scope != ledger.ScopeCustody
+}
+
+// changed records that the entry at log index at changed the status of other entries.
+func (f *applier) changed(runs []ledger.Run, at uint64) {
+	for _, r := range runs { // each run has one entry
+		if r.First != at {
+			f.st.put(record.KindChange, record.ChangeKey(r.First, at), record.Change{Status: r.Status})
+		}
+	}
+}
+
+// checkRuns checks that each run names one target of the status change, in order, with the status that the action sets.
+func checkRuns(runs []ledger.Run, k *record.Key, c *ledger.StatusChange) error {
+	to := c.Action.Status()
+	changed := targets(k, c)
+	i := 0
+	for _, r := range runs {
+		for i < len(changed) && changed[i].logIndex != r.First {
+			i++
+		}
+		if i == len(changed) || r.Count != 1 || r.Status != to {
+			return fmt.Errorf("%w: the effects do not match the status change", ErrBadEntries)
+		}
+		i++
+	}
+	if len(runs) == 0 {
+		return fmt.Errorf("%w: a status change without effect", ErrBadEntries)
+	}
+	return nil
 }
