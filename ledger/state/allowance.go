@@ -92,7 +92,7 @@ type bill struct {
 func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	who, err := s.Sender(&ledger.Parsed{Envelope: env}, now, nil) // The log lacks refused bodies, so no body may count.
 	used := func(key []byte, limit uint64) uint64 {
-		u, readErr := s.storedUsage(key)
+		u, readErr := s.records.storedUsage(key)
 		err = cmp.Or(err, readErr)
 		return u.Bytes.At(now, limit)
 	}
@@ -148,9 +148,9 @@ func (f *applier) settleBill() error {
 		return nil
 	}
 	charge := func(key []byte, size int) error {
-		u, err := f.st.usage(key, f.head.Time.Day())
+		u, err := f.st.records.usage(key, f.head.Time.Day())
 		u.Bytes = u.Bytes.Add(uint64(size), f.head.Time, b.limit)
-		f.st.setUsage(key, u)
+		f.st.records.setUsage(key, u)
 		return err
 	}
 	if err := charge(b.own, b.bytes); err != nil || b.shared == nil {
@@ -181,7 +181,7 @@ func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock boo
 	refusal := reason.New(reason.RateLimited, "the allowance of %d MiB of the log per day is used up for %s %s of "+
 		"organisation %s; until it recovers or the members raise allowance_mib, little but revocations is accepted",
 		mebibytes, who, b.account.Keys, b.account.Org)
-	isEssential := func(body []byte) bool { return s.essential(tx, body) }
+	isEssential := func(body []byte) bool { return essential(s.registry, tx, body) }
 	if costly(tx) || !slices.ContainsFunc(tx.Bodies, isEssential) {
 		return refusal, nil
 	}
@@ -207,10 +207,10 @@ func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock boo
 // or counts towards a quota. A new device cannot be told from others before it has published its certificate, so nobody
 // must be able to use up the allowance for that. Anybody has a new proof to relay after each block of the main channel,
 // so only those of members count.
-func (s *State) essential(tx *ledger.Parsed, body []byte) bool {
+func essential(r *registry, tx *ledger.Parsed, body []byte) bool {
 	switch op, _, _ := ledger.ParseBody(body); op {
 	case ledger.OpRelay:
-		m, _ := s.registry.newestSet().ByBlockKey(tx.Tx.Signers[0])
+		m, _ := r.newestSet().ByBlockKey(tx.Tx.Signers[0])
 		return m != nil
 	case ledger.OpPublish, ledger.OpRekey: // Two stolen devices must not keep the others from replacing their keys.
 		return len(tx.Bodies) <= maxSelfSigned

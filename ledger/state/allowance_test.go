@@ -17,7 +17,7 @@ import (
 )
 
 // accountBytes returns the usage records of keys and accounts that the last block wrote, by store key.
-func (x *chain) accountBytes() map[string]record.Usage {
+func accountBytes(x *chain) map[string]record.Usage {
 	x.t.Helper()
 	records := map[string]record.Usage{}
 	for key, raw := range x.head.Writes() {
@@ -33,8 +33,8 @@ func (x *chain) accountBytes() map[string]record.Usage {
 }
 
 // setUsed returns a function that sets the count of the accounts that the last block charged.
-func (x *chain) setUsed() func(used uint64) {
-	records := x.accountBytes()
+func setUsed(x *chain) func(used uint64) {
+	records := accountBytes(x)
 	return func(used uint64) {
 		for key, u := range records {
 			u.Bytes = record.ByteCount{Used: used, Second: uint64(x.now.Unix())}
@@ -46,7 +46,7 @@ func (x *chain) setUsed() func(used uint64) {
 
 // ordered executes a block that a leader has built without any check, and reports whether each transaction got a log
 // entry. The leader's own check must have predicted that, and an auditor must reach the same state.
-func (x *chain) ordered(txs ...[]byte) (logged []bool) {
+func ordered(x *chain, txs ...[]byte) (logged []bool) {
 	x.t.Helper()
 	b, parent := x.next(txs...), x.head
 	e, err := state.Execute(parent, b, facts)
@@ -103,29 +103,29 @@ func TestAllowanceLetsRevocationsThrough(t *testing.T) {
 				'p': ledgertest.Publish(x.c.Device("ACME-3", dns, 0)),
 				's': x.change("ACME-2", onKey(ledger.Suspend, ledger.CertificateHold))}
 			x.one(body['x'], acmeAdmins...)
-			x.setUsed()(limit + test.excess)
+			setUsed(x)(limit + test.excess)
 			var bodies [][]byte
 			for _, op := range test.ops {
 				bodies = append(bodies, body[op])
 			}
-			if got := x.ordered(x.tx(bodies, acmeAdmins...))[0]; got != test.want {
+			if got := ordered(x, x.tx(bodies, acmeAdmins...))[0]; got != test.want {
 				t.Errorf("having a log entry is %t", got)
 			}
-			if charged := len(x.accountBytes()); test.excess > 0 && charged > 1 {
+			if charged := len(accountBytes(x)); test.excess > 0 && charged > 1 {
 				t.Errorf("%d records were charged, but a key beyond its allowance must not cost its account anything", charged)
 			}
 		})
 	}
 }
 
-// junk returns a transaction of a line key with a thousand operations that are refused.
-func (x *chain) junk(key string) []byte {
+// junkTx returns a transaction of a line key with a thousand operations that are refused.
+func junkTx(x *chain, key string) []byte {
 	return x.tx(slices.Repeat([][]byte{x.change("ACME-9", onKey(ledger.Suspend, ledger.CertificateHold))}, 1000), key)
 }
 
 // lineAccount returns the store keys of the two records that the last block charged, and the count of each.
 func (x *chain) lineAccount() (shared, own string, sharedUsed, ownUsed uint64) {
-	records := x.accountBytes()
+	records := accountBytes(x)
 	keys := slices.Sorted(maps.Keys(records))
 	if len(keys) != 2 {
 		x.t.Fatalf("the block charged %d records", len(keys))
@@ -133,46 +133,46 @@ func (x *chain) lineAccount() (shared, own string, sharedUsed, ownUsed uint64) {
 	return keys[0], keys[1], records[keys[0]].Bytes.Used, records[keys[1]].Bytes.Used
 }
 
-func (x *chain) setCount(key string, used uint64) {
+func setCount(x *chain, key string, used uint64) {
 	x.store.Put(map[string][]byte{key: ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: used, Second: uint64(x.now.Unix())}})})
 	x.reload()
 }
 
 func TestStolenLineKeyLeavesAnAllowanceToTheOthers(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	if x.publish(x.c.Device("ACME-0", dns, 0)); len(x.accountBytes()) > 0 {
+	if x.publish(x.c.Device("ACME-0", dns, 0)); len(accountBytes(x)) > 0 {
 		t.Fatal("an accepted certificate was charged")
 	}
-	x.block(x.junk("acme-cells/line"))
+	x.block(junkTx(x, "acme-cells/line"))
 	shared, own, sharedUsed, ownUsed := x.lineAccount()
 	if sharedUsed != ownUsed/2 {
 		t.Fatalf("the account was charged %d, and the key %d", sharedUsed, ownUsed)
 	}
 	used := acmeAllowance + 1<<20
-	x.setCount(own, used)
-	x.setCount(shared, used/2)
+	setCount(x, own, used)
+	setCount(x, shared, used/2)
 	for range 10 { // That is more than a key's reserve.
-		if got := x.ordered(x.junk("acme-cells/line"), x.junk("acme-cells/line-2")); got[0] || !got[1] {
+		if got := ordered(x, junkTx(x, "acme-cells/line"), junkTx(x, "acme-cells/line-2")); got[0] || !got[1] {
 			t.Fatalf("having a log entry is %v for the stolen and the other key", got)
 		}
 	}
-	if x.now = x.now.Add(2 * time.Minute); !x.ordered(x.junk("acme-cells/line"))[0] {
+	if x.now = x.now.Add(2 * time.Minute); !ordered(x, junkTx(x, "acme-cells/line"))[0] {
 		t.Error("the allowance has not recovered")
 	}
 }
 
 func TestLineKeyKeepsItsReserveWhenTheAccountIsUsedUp(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	x.block(x.junk("acme-cells/line"))
+	x.block(junkTx(x, "acme-cells/line"))
 	shared, _, _, _ := x.lineAccount()
-	x.setCount(shared, acmeAllowance+1<<20)
+	setCount(x, shared, acmeAllowance+1<<20)
 	blocks := 0
-	for ; x.ordered(x.junk("acme-cells/line"), x.junk("acme-cells/line"))[0]; blocks++ {
+	for ; ordered(x, junkTx(x, "acme-cells/line"), junkTx(x, "acme-cells/line"))[0]; blocks++ {
 		if blocks > 5 {
 			t.Fatal("the key has added more than its reserve")
 		}
 	}
-	if blocks == 0 || !x.ordered(x.junk("acme-cells/line-2"))[0] {
+	if blocks == 0 || !ordered(x, junkTx(x, "acme-cells/line-2"))[0] {
 		t.Errorf("the first key had a reserve for %d blocks, and the second may have none", blocks)
 	}
 }
@@ -186,11 +186,11 @@ func TestStolenDevicesCannotStopARekey(t *testing.T) {
 	forged.Proof = make([]byte, len(rekey.Proof))
 	expect(t, x.step(&forged, "ACME-1", device), reason.PossessionProof)
 	shared, _, _, _ := x.lineAccount()
-	x.setCount(shared, 1<<50)
-	if x.ordered(x.tx([][]byte{x.body(&forged, "ACME-1")}, device))[0] {
+	setCount(x, shared, 1<<50)
+	if ordered(x, x.tx([][]byte{x.body(&forged, "ACME-1")}, device))[0] {
 		t.Error("a rekey without effect got a log entry beyond the allowance")
 	}
-	if !x.ordered(x.tx([][]byte{x.body(rekey, "ACME-1")}, device))[0] {
+	if !ordered(x, x.tx([][]byte{x.body(rekey, "ACME-1")}, device))[0] {
 		t.Error("the rekey was refused")
 	}
 }
@@ -200,7 +200,7 @@ func TestAuditorFindsATransactionBeyondTheAllowance(t *testing.T) {
 	x := start(t, 1, plenty, nil)
 	body := x.change("ACME-9", onKey(ledger.Suspend, ledger.CertificateHold))
 	x.one(body, acmeAdmins...)
-	setUsed := x.setUsed()
+	setUsed := setUsed(x)
 	e, err := state.Execute(x.head, x.next(x.tx([][]byte{body}, acmeAdmins...)), facts)
 	if err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestMembersGrantTheAllowance(t *testing.T) {
 
 	grant("acme-cells", 1)
 	blocks := 0
-	for ; x.ordered(x.junk("acme-cells/line"))[0]; blocks++ {
+	for ; ordered(x, junkTx(x, "acme-cells/line"))[0]; blocks++ {
 		if blocks > 10 {
 			t.Fatal("the key has added more than the grant")
 		}
@@ -258,17 +258,17 @@ func TestMembersGrantTheAllowance(t *testing.T) {
 		t.Errorf("1 MiB lasted for only %d transactions", blocks)
 	}
 	grant("acme-cells", 0)
-	if !x.ordered(x.junk("acme-cells/line"))[0] {
+	if !ordered(x, junkTx(x, "acme-cells/line"))[0] {
 		t.Error("the default allowance does not apply again")
 	}
 
 	// A grant neither lowers nor raises what a member's governance key may add.
 	for mebibytes, used := range map[uint64]uint64{1: state.MemberAllowance / 2, 1 << 20: 2 * state.MemberAllowance} {
 		grant("ca-d", mebibytes)
-		x.block(x.junk("ca-d/governance"))
-		setUsed := x.setUsed()
+		x.block(junkTx(x, "ca-d/governance"))
+		setUsed := setUsed(x)
 		setUsed(used)
-		if got := x.ordered(x.junk("ca-d/governance"))[0]; got != (used < state.MemberAllowance) {
+		if got := ordered(x, junkTx(x, "ca-d/governance"))[0]; got != (used < state.MemberAllowance) {
 			t.Errorf("with a grant of %d MiB and %d bytes used, having a log entry is %t", mebibytes, used, got)
 		}
 		setUsed(0)

@@ -32,7 +32,7 @@ var rights = map[ledger.Authority]map[ledger.Scope]right{
 	},
 	ledger.ByLineKey: {
 		ledger.ScopeCertificate: {suspend: true},
-		ledger.ScopeCustody:     {revoke: activationReasons}, // only for the holder's service key; see State.adopts
+		ledger.ScopeCustody:     {revoke: activationReasons}, // only for the holder's service key; see adopts
 	},
 	ledger.ByHolder: {
 		ledger.ScopeCertificate: {suspend: true, resume: true},
@@ -74,19 +74,19 @@ func allows(by ledger.Authority, c *ledger.StatusChange) bool {
 // authorities returns the authorities that the signers have over a key's certificates, highest first. A line key has
 // authority only over certificates that it endorsed, so the result depends on c.LogIndex. The organisation that
 // activated a device is the holder of that activation, even if it is also the owner.
-func (s *State) authorities(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange) []ledger.Authority {
+func authorities(r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange) []ledger.Authority {
 	var out []ledger.Authority
 	holder := holder(k, c)
-	if s.quorum(signers) {
+	if r.quorum(signers) {
 		out = append(out, ledger.ByQuorum)
 	}
-	if s.enoughAdmins(k.Owner, signers) {
+	if r.enoughAdmins(k.Owner, signers) {
 		out = append(out, ledger.ByOwner)
 	}
-	if !holder.IsZero() && s.enoughAdmins(holder, signers) {
+	if !holder.IsZero() && r.enoughAdmins(holder, signers) {
 		out = append(out, ledger.ByHolder)
 	}
-	if c.LogIndex != nil && k.Foreign == "" && s.signedByEndorser(signers, k, *c.LogIndex) {
+	if c.LogIndex != nil && k.Foreign == "" && signedByEndorser(r, signers, k, *c.LogIndex) {
 		out = append(out, ledger.ByLineKey)
 	}
 	if slices.Contains(signers, k.KeyID) {
@@ -104,27 +104,26 @@ func holder(k *record.Key, c *ledger.StatusChange) ledger.OrgID {
 }
 
 // quorum reports whether the signers include the governance keys of a quorum of members.
-func (s *State) quorum(signers []ledger.Hash) bool {
-	members, err := s.Members()
-	return err == nil && s.registry.countMembers(signers) >= members.Quorum
+func (r *registry) quorum(signers []ledger.Hash) bool {
+	return len(r.sets) > 0 && r.countMembers(signers) >= r.newestSet().Quorum
 }
 
-func (s *State) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
-	o := s.registry.orgs[org]
-	return o != nil && s.registry.admins(org, signers) >= o.AdminM
+func (r *registry) enoughAdmins(org ledger.OrgID, signers []ledger.Hash) bool {
+	o := r.orgs[org]
+	return o != nil && r.admins(org, signers) >= o.AdminM
 }
 
 // signedByEndorser reports whether the signers include the line key that endorsed a publication, and that key may
 // suspend it. A line key that needs a countersignature to publish cannot suspend either, because it may have been
 // stolen.
-func (s *State) signedByEndorser(signers []ledger.Hash, k *record.Key, index uint64) bool {
+func signedByEndorser(r *registry, signers []ledger.Hash, k *record.Key, index uint64) bool {
 	for _, c := range k.Certificates {
 		if c.LogIndex != index || !slices.Contains(signers, c.Endorser) {
 			continue
 		}
-		line := s.registry.keys[c.Endorser]
+		line := r.keys[c.Endorser]
 		return line != nil && line.Line != nil && line.Line.Rights&ledger.RightSuspend != 0 && len(line.BulkRevocations) == 0 &&
-			!s.needsCountersignature(line)
+			!r.needsCountersignature(line)
 	}
 	return false
 }

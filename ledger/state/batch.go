@@ -24,7 +24,7 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 		return reason.New(reason.NotAnUploader, "one line key or service key must sign, and besides it only the owner's admins"), nil
 	}
 	if !slices.Contains(signers, m.LineKey) {
-		if _, refusal := s.serviceKey(signers, line.Owner, ledger.RightUpload, now, reason.NotAnUploader); refusal != nil {
+		if _, refusal := s.registry.serviceKey(signers, line.Owner, ledger.RightUpload, now, reason.NotAnUploader); refusal != nil {
 			return refusal, nil
 		}
 	}
@@ -80,9 +80,9 @@ func (val *validator) signedByLine(tx *ledger.Parsed, line ledger.Hash) *ledger.
 }
 
 // batch returns the record of a batch, or nil if none of its manifests is on the log.
-func (s *State) batch(id []byte) (*record.Batch, error) {
+func (l *layer) batch(id []byte) (*record.Batch, error) {
 	var b record.Batch
-	if found, err := s.get(record.KindBatch, id, &b); err != nil || !found {
+	if found, err := l.get(record.KindBatch, id, &b); err != nil || !found {
 		return nil, err
 	}
 	return &b, nil
@@ -95,47 +95,47 @@ func applyManifest(f *applier, op *operation, m *ledger.Manifest) error {
 	if line == nil || !sameOrg(e.Owner, line.Owner) || e.Batch == nil || *e.Batch != id {
 		return fmt.Errorf("%w: the effects do not match the manifest", ErrBadEntries)
 	}
-	b, err := f.st.batch(id[:])
+	b, err := f.st.records.batch(id[:])
 	if err == nil && b == nil {
-		f.st.put(record.KindBatch, id[:], record.Batch{Owner: line.Owner, LineKey: m.LineKey, LogIndex: at})
+		f.st.records.put(record.KindBatch, id[:], record.Batch{Owner: line.Owner, LineKey: m.LineKey, LogIndex: at})
 	}
 	return err
 }
 
 // addToBatch adds the publication at a log index to the runs of its batch, so that a bulk revocation can find it.
-func (f *applier) addToBatch(e *ledger.Effects, at uint64) error {
-	b, err := f.st.batch(e.Batch[:])
+func (l *layer) addToBatch(e *ledger.Effects, at uint64) error {
+	b, err := l.batch(e.Batch[:])
 	if err != nil {
 		return err
 	}
 	if b == nil || b.Owner != *e.Owner {
 		return fmt.Errorf("%w: the publication's batch is unknown or has another owner", ErrBadEntries)
 	}
-	u, err := f.st.usage(e.Batch[:], e.Time.Day())
+	u, err := l.usage(e.Batch[:], e.Time.Day())
 	if err != nil {
 		return err
 	}
 	u.Total++
-	f.recordEndorsement(e.Batch[:], &u, at)
-	f.st.setUsage(e.Batch[:], u)
+	l.recordEndorsement(e.Batch[:], &u, at)
+	l.setUsage(e.Batch[:], u)
 	return nil
 }
 
 // bulkRevocations returns the bulk revocations of a line key, a CA's key, an organisation or a batch.
 func (s *State) bulkRevocations(target []byte) ([]record.BulkRevocation, error) {
 	if len(target) == len(ledger.BatchID{}) {
-		return record.BulkRevocationsOf(target, s.get)
+		return record.BulkRevocationsOf(target, s.records.get)
 	}
 	return s.registry.bulkRevocations(target), nil
 }
 
 // recordBatchRevocation writes a bulk revocation into the record of its batch.
-func (f *applier) recordBatchRevocation(id []byte, revocation record.BulkRevocation) error {
-	b, err := f.st.batch(id)
+func (l *layer) recordBatchRevocation(id []byte, revocation record.BulkRevocation) error {
+	b, err := l.batch(id)
 	if err != nil {
 		return err
 	}
 	b.BulkRevocations = append(b.BulkRevocations, revocation)
-	f.st.put(record.KindBatch, id, *b)
+	l.put(record.KindBatch, id, *b)
 	return nil
 }

@@ -40,8 +40,8 @@ func (x *chain) slice(m *ledger.Manifest, line string, serials ...string) [][]by
 	return bodies
 }
 
-// upload returns the reason why the transaction was refused as a whole, or else the verdict on its last operation.
-func (x *chain) upload(bodies [][]byte, signers ...string) reason.Code {
+// uploadSlice returns the reason why the transaction was refused as a whole, or else the verdict on its last operation.
+func uploadSlice(x *chain, bodies [][]byte, signers ...string) reason.Code {
 	done := x.block(x.tx(bodies, signers...))
 	if len(done.Refused) > 0 {
 		return done.Refused[0].Why.Code
@@ -70,7 +70,7 @@ func TestBatchUpload(t *testing.T) {
 			if c.swap {
 				bodies[2] = ledgertest.Publish(x.c.Device("ACME-3", dns, 0))
 			}
-			if got := x.upload(bodies, c.signer); got != c.want {
+			if got := uploadSlice(x, bodies, c.signer); got != c.want {
 				t.Errorf("%s, want %s", got, c.want)
 			}
 		})
@@ -81,10 +81,10 @@ func TestBatchOfARevokedLineKey(t *testing.T) {
 	x := start(t, 4, plenty, uploaders)
 	bodies := x.slice(&ledger.Manifest{}, batchLine, "ACME-1")
 	expect(t, x.one(revokeLineKey(x, batchLine, 0, withdrawn), batchOwner...), reason.Accepted)
-	if got := x.upload(bodies, uploader); got != reason.Countersignature {
+	if got := uploadSlice(x, bodies, uploader); got != reason.Countersignature {
 		t.Errorf("alone: %s", got)
 	}
-	if got := x.upload(bodies, append([]string{uploader}, batchOwner...)...); got != reason.Accepted {
+	if got := uploadSlice(x, bodies, append([]string{uploader}, batchOwner...)...); got != reason.Accepted {
 		t.Errorf("countersigned: %s", got)
 	}
 }
@@ -97,9 +97,9 @@ func TestBatchRevocation(t *testing.T) {
 	revoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: withdrawn})
 	expect(t, x.one(revoke, batchOwner...), reason.UnknownBatch)
 
-	x.upload(first, uploader)
-	x.upload(x.slice(other, batchLine, "ACME-3"), uploader)
-	x.upload(x.slice(lot, batchLine, "ACME-4"), uploader)
+	uploadSlice(x, first, uploader)
+	uploadSlice(x, x.slice(other, batchLine, "ACME-3"), uploader)
+	uploadSlice(x, x.slice(lot, batchLine, "ACME-4"), uploader)
 	expect(t, x.one(revoke, uploader), reason.NotAuthorised)
 	revocation := x.one(revoke, batchOwner...)
 	expect(t, revocation, reason.Accepted)
@@ -110,7 +110,7 @@ func TestBatchRevocation(t *testing.T) {
 			t.Errorf("%s is %s by entry %d, want %s", serial, c.Status, c.Cause, want)
 		}
 	}
-	if got := x.upload(x.slice(lot, batchLine, "ACME-5"), batchLine); got != reason.BatchRevoked {
+	if got := uploadSlice(x, x.slice(lot, batchLine, "ACME-5"), batchLine); got != reason.BatchRevoked {
 		t.Errorf("a further slice: %s", got)
 	}
 	expect(t, x.device("ACME-6", batchLine), reason.Accepted)

@@ -34,7 +34,7 @@ const full = 800
 
 // fullBlock returns the encoding of a full next block. Its certificates use P-256 and are valid for a year, so the rule
 // of BenchmarkRule accepts them.
-func (x *chain) fullBlock() []byte {
+func fullBlock(x *chain) []byte {
 	var bodies [][]byte
 	for i := range full {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -50,7 +50,7 @@ func (x *chain) fullBlock() []byte {
 
 // executeFull executes a full block and returns the CPU time that it took. This includes garbage collection, and excludes
 // other processes.
-func (x *chain) executeFull(raw []byte) time.Duration {
+func executeFull(x *chain, raw []byte) time.Duration {
 	begun := cpuTime(x.t)
 	block, err := ledger.ParseBlock(raw)
 	if err != nil {
@@ -80,10 +80,10 @@ func microsPerCertificate(b *testing.B, all time.Duration) float64 {
 // verification.
 func BenchmarkExecute(b *testing.B) {
 	x := start(b, 4, plenty, nil)
-	raw := x.fullBlock()
+	raw := fullBlock(x)
 	b.ReportAllocs()
 	for b.Loop() {
-		x.executeFull(raw)
+		executeFull(x, raw)
 	}
 	b.ReportMetric(microsPerCertificate(b, b.Elapsed()), "us/certificate")
 }
@@ -97,13 +97,13 @@ func BenchmarkRule(b *testing.B) {
 	}
 	free, ruled := start(b, 4, plenty, nil), start(b, 4, plenty, nil)
 	ruled.wantState(ruled.decide(ruled.proposal(1, ruleBody(1, nil, string(text), ""))), ledger.ProposalInForce)
-	without, with := free.fullBlock(), ruled.fullBlock()
+	without, with := fullBlock(free), fullBlock(ruled)
 	heap := make([]byte, 32<<20) // makes garbage collection about as rare as in a node
 	defer runtime.KeepAlive(heap)
 	var added time.Duration
 	for b.Loop() { // alternate, so that load on the machine affects both equally
-		added -= free.executeFull(without)
-		added += ruled.executeFull(with)
+		added -= executeFull(free, without)
+		added += executeFull(ruled, with)
 	}
 	b.ReportMetric(microsPerCertificate(b, added), "us/certificate-for-the-rule")
 	b.ReportMetric(10, "us/certificate-bound")

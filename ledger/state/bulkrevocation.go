@@ -18,76 +18,17 @@ import (
 // The state tracks each endorser's publications as runs of consecutive log indexes. The latest run is in the endorser's
 // usage record, which every publication writes anyway. Each completed run has a record of its own. It sets the
 // status bits of those entries and is noted in the record of its target. It changes no certificate's record;
-// [State.record.Key] combines the two when it reads a key.
+// [State.Key] combines the two when it reads a key.
 
 // bulkRevocationReasons are the permitted reasons for a bulk revocation. keyCompromise is not among them, because the
 // stolen key is the endorser's and not the devices'. Devices' keys are blocklisted one by one.
 var bulkRevocationReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
 
-// recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.
-func (f *applier) recordEndorsement(endorser []byte, u *record.Usage, at uint64) {
-	if u.Count > 0 && u.First+u.Count == at {
-		u.Count++
-		return
-	}
-	if u.Count > 0 {
-		f.st.put(record.KindRun, record.RunKey(endorser, u.Runs), record.EndorsedRun{First: u.First, Count: u.Count})
-		u.Runs++
-	}
-	u.First, u.Count = at, 1
-}
-
-// runs returns an endorser's runs from the log index from on, newest first.
-func (s *State) runs(endorser []byte, from uint64) ([]record.EndorsedRun, error) {
-	u, err := s.currentUsage(endorser)
-	if err != nil || u.Count == 0 {
-		return nil, err
-	}
-	var out []record.EndorsedRun
-	for n := u.Runs; ; n-- {
-		r, err := s.run(endorser, &u, n)
-		if err != nil {
-			return nil, err
-		}
-		if r.First+r.Count <= from {
-			return out, nil
-		}
-		if r.First < from {
-			r.First, r.Count = from, r.First+r.Count-from
-		}
-		out = append(out, r)
-		if n == 0 || r.First == from {
-			return out, nil
-		}
-	}
-}
-
-// currentUsage returns an endorser's usage record, including the changes of the current block.
-func (s *State) currentUsage(endorser []byte) (record.Usage, error) {
-	if u, ok := s.pendingUsage(endorser); ok {
-		return u, nil
-	}
-	return s.storedUsage(endorser)
-}
-
-// run returns an endorser's run number n.
-func (s *State) run(endorser []byte, u *record.Usage, n uint64) (record.EndorsedRun, error) {
-	r := record.EndorsedRun{First: u.First, Count: u.Count}
-	if n == u.Runs {
-		return r, nil
-	}
-	found, err := s.get(record.KindRun, record.RunKey(endorser, n), &r)
-	if err == nil && !found {
-		err = fmt.Errorf("the record of run %d of %x is missing", n, endorser)
-	}
-	return r, err
-}
-
 // affectedEndorsers returns the ids of the endorsers whose certificates a bulk revocation covers.
-func (s *State) affectedEndorsers(c *ledger.BulkRevocation) [][]byte {
+func affectedEndorsers(r *registry, c *ledger.BulkRevocation) [][]byte {
 	out := [][]byte{c.Target}
 	if c.Scope == ledger.ScopeOrganisation {
-		for id, k := range s.registry.keys {
+		for id, k := range r.keys {
 			if (k.Role == record.KeyRoleLine || k.Role == record.KeyRoleCA) && k.Owner == ledger.OrgID(c.Target) {
 				out = append(out, slices.Clone(id[:]))
 			}
@@ -97,10 +38,10 @@ func (s *State) affectedEndorsers(c *ledger.BulkRevocation) [][]byte {
 }
 
 // bulkRevokedRuns returns the log entries that a bulk revocation covers, as ascending runs.
-func (s *State) bulkRevokedRuns(c *ledger.BulkRevocation) ([]record.EndorsedRun, error) {
+func bulkRevokedRuns(s *State, c *ledger.BulkRevocation) ([]record.EndorsedRun, error) {
 	var out []record.EndorsedRun
-	for _, v := range s.affectedEndorsers(c) {
-		runs, err := s.runs(v, c.From)
+	for _, v := range affectedEndorsers(s.registry, c) {
+		runs, err := s.records.runs(v, c.From)
 		if err != nil {
 			return nil, err
 		}
@@ -136,7 +77,7 @@ func (r *registry) bulkRevocations(target []byte) []record.BulkRevocation {
 
 // bulkRevocationOwner checks the target and reason of a bulk revocation, and returns the target's owner. It does not
 // check the signers.
-func (s *State) bulkRevocationOwner(c *ledger.BulkRevocation) (ledger.OrgID, *reason.Error, error) {
+func bulkRevocationOwner(s *State, c *ledger.BulkRevocation) (ledger.OrgID, *reason.Error, error) {
 	var owner ledger.OrgID
 	switch c.Scope {
 	case ledger.ScopeLineKey:
@@ -152,7 +93,7 @@ func (s *State) bulkRevocationOwner(c *ledger.BulkRevocation) (ledger.OrgID, *re
 		}
 		owner = k.Owner
 	case ledger.ScopeBatch:
-		b, err := s.batch(c.Target)
+		b, err := s.records.batch(c.Target)
 		if err != nil {
 			return owner, nil, err
 		}
@@ -177,7 +118,7 @@ func (s *State) bulkRevocationOwner(c *ledger.BulkRevocation) (ledger.OrgID, *re
 // checkBulkRevocationEffect refuses a bulk revocation that would change nothing or exceeds the limit. A target's first
 // bulk revocation always has an effect. A later one must revoke at least one entry. The check does not read all runs,
 // because an owner can trigger it many times. The limit does not apply to a quorum, so that an owner cannot use it up.
-func (s *State) checkBulkRevocationEffect(c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
+func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.bulkRevocations(c.Target)
 	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
 		before = slices.DeleteFunc(slices.Clone(before), func(c record.BulkRevocation) bool { return c.Authority != by })
@@ -190,8 +131,8 @@ func (s *State) checkBulkRevocationEffect(c *ledger.BulkRevocation, by ledger.Au
 	case len(before) == 0:
 		return nil, nil
 	}
-	for _, v := range s.affectedEndorsers(c) {
-		if uncovered, err := s.hasUnrevoked(v, before, c.From); uncovered || err != nil {
+	for _, v := range affectedEndorsers(s.registry, c) {
+		if uncovered, err := s.records.hasUnrevoked(v, before, c.From); uncovered || err != nil {
 			return nil, err
 		}
 	}
@@ -201,13 +142,13 @@ func (s *State) checkBulkRevocationEffect(c *ledger.BulkRevocation, by ledger.Au
 // hasUnrevoked reports whether an endorser has an entry at or after from that no earlier bulk revocation covers. A run
 // never spans the entry of a bulk revocation. So a revocation that covers the start of a run covers the whole run, and
 // the search continues after that revocation's entry.
-func (s *State) hasUnrevoked(endorser []byte, before []record.BulkRevocation, from uint64) (bool, error) {
-	u, err := s.currentUsage(endorser)
+func (l *layer) hasUnrevoked(endorser []byte, before []record.BulkRevocation, from uint64) (bool, error) {
+	u, err := l.currentUsage(endorser)
 	if err != nil {
 		return false, err
 	}
 	for {
-		index, ok, err := s.firstEndorsedFrom(endorser, &u, firstUncovered(before, from))
+		index, ok, err := l.firstEndorsedFrom(endorser, &u, firstUncovered(before, from))
 		if !ok || err != nil {
 			return false, err
 		}
@@ -228,45 +169,23 @@ func firstUncovered(before []record.BulkRevocation, index uint64) uint64 {
 	return index
 }
 
-// firstEndorsedFrom returns the endorser's first entry at or after from, by binary search.
-func (s *State) firstEndorsedFrom(endorser []byte, u *record.Usage, from uint64) (index uint64, ok bool, err error) {
-	if u.First+u.Count <= from {
-		return 0, false, nil
-	}
-	low, high := uint64(0), u.Runs
-	for low < high {
-		middle := low + (high-low)/2
-		r, err := s.run(endorser, u, middle)
-		switch {
-		case err != nil:
-			return 0, false, err
-		case r.First+r.Count > from:
-			high = middle
-		default:
-			low = middle + 1
-		}
-	}
-	r, err := s.run(endorser, u, low)
-	return max(r.First, from), err == nil, err
-}
-
 // validateBulkRevocation validates a bulk revocation that is signed directly by the owner's admins or by a quorum of members.
 func validateBulkRevocation(val *validator, op *operation, c *ledger.BulkRevocation) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
-	owner, refusal, err := s.bulkRevocationOwner(c)
+	owner, refusal, err := bulkRevocationOwner(s, c)
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
 	e.Owner = &owner
 	switch {
-	case s.quorum(op.tx.Tx.Signers):
+	case s.registry.quorum(op.tx.Tx.Signers):
 		e.Authority = ledger.ByQuorum
-	case s.enoughAdmins(owner, op.tx.Tx.Signers):
+	case s.registry.enoughAdmins(owner, op.tx.Tx.Signers):
 		e.Authority = ledger.ByOwner
 	default:
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	if refusal, err := s.checkBulkRevocationEffect(c, e.Authority); refusal != nil || err != nil {
+	if refusal, err := checkBulkRevocationEffect(s, c, e.Authority); refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
 	return nil, nil
@@ -275,7 +194,7 @@ func validateBulkRevocation(val *validator, op *operation, c *ledger.BulkRevocat
 // applyBulkRevocation applies a bulk revocation that is not part of a proposal.
 func applyBulkRevocation(f *applier, op *operation, c *ledger.BulkRevocation) error {
 	e := &op.Effects
-	owner, refusal, err := f.st.bulkRevocationOwner(c)
+	owner, refusal, err := bulkRevocationOwner(f.st, c)
 	if err != nil {
 		return err
 	}
@@ -305,16 +224,16 @@ func orBadEntries(refusal *reason.Error, err error) error {
 // bulkRevoke performs a bulk revocation. It sets the status bits, updates the target's record, and adds the effect to
 // f.bulkRevocations. The caller must have called cloneRegistry.
 func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at uint64) (*reason.Error, error) {
-	if _, refusal, err := f.st.bulkRevocationOwner(c); refusal != nil || err != nil {
+	if _, refusal, err := bulkRevocationOwner(f.st, c); refusal != nil || err != nil {
 		return refusal, err
 	}
-	if refusal, err := f.st.checkBulkRevocationEffect(c, by); refusal != nil || err != nil {
+	if refusal, err := checkBulkRevocationEffect(f.st, c, by); refusal != nil || err != nil {
 		return refusal, err
 	}
 	if f.dryRun { // no result depends on the status bits, and reading all runs is slow
 		return nil, f.recordBulkRevocation(c, record.BulkRevocation{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
 	}
-	runs, err := f.st.bulkRevokedRuns(c)
+	runs, err := bulkRevokedRuns(f.st, c)
 	if err != nil {
 		return nil, err
 	}
@@ -339,7 +258,7 @@ func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at u
 // organisation.
 func (f *applier) recordBulkRevocation(c *ledger.BulkRevocation, revocation record.BulkRevocation) error {
 	if c.Scope == ledger.ScopeBatch {
-		return f.recordBatchRevocation(c.Target, revocation)
+		return f.st.records.recordBatchRevocation(c.Target, revocation)
 	}
 	if c.Scope == ledger.ScopeOrganisation {
 		id := ledger.OrgID(c.Target)
@@ -363,7 +282,7 @@ func (f *applier) setRun(first, count uint64, st ledger.Status) error {
 		n := index / ledger.ChunkEntries
 		end := min(first+count, (n+1)*ledger.ChunkEntries)
 		f.dirty[n] = true
-		if err := f.st.setStatuses(index, end, st); err != nil {
+		if err := f.st.records.setStatuses(index, end, st); err != nil {
 			return err
 		}
 		index = end
@@ -372,8 +291,8 @@ func (f *applier) setRun(first, count uint64, st ledger.Status) error {
 }
 
 // needsCountersignature reports whether a line key or CA can endorse only together with its owner's admins.
-func (s *State) needsCountersignature(k *record.RegisteredKey) bool {
-	return k != nil && k.Countersigned(s.registry.orgs[k.Owner])
+func (r *registry) needsCountersignature(k *record.RegisteredKey) bool {
+	return k != nil && k.Countersigned(r.orgs[k.Owner])
 }
 
 // signingLineKey returns the line key that endorses a publication, and the number of its owner's admins that also
@@ -384,7 +303,7 @@ func (val *validator) signingLineKey(signers []ledger.Hash) (id ledger.Hash, adm
 		return signers[0], 0, nil
 	}
 	r := val.fold.st.registry
-	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return val.fold.st.needsCountersignature(r.keys[id]) })
+	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return val.fold.st.registry.needsCountersignature(r.keys[id]) })
 	if line >= 0 {
 		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil

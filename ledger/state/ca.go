@@ -15,7 +15,7 @@ import (
 // can endorse names only in its owner's namespaces.
 func validateCA(val *validator, op *operation, a *ledger.CA) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
-	if !s.enoughAdmins(a.Owner, op.tx.Tx.Signers) {
+	if !s.registry.enoughAdmins(a.Owner, op.tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
 	if s.registry.orgs[a.Owner].State != ledger.OrgActive {
@@ -124,7 +124,7 @@ func applyCA(f *applier, op *operation, a *ledger.CA) error {
 		f.addKey(&record.RegisteredKey{Role: record.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})
 	}
 	f.st.registry.putCA(id, rec)
-	f.st.put(record.KindCA, id[:], rec)
+	f.st.records.put(record.KindCA, id[:], rec)
 	return nil
 }
 

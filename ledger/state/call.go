@@ -24,17 +24,17 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	k := s.registry.signer(tx.Signers[0])
 	switch {
 	case k != nil && k.Role == record.KeyRoleAdmin:
-		if by, refusal := s.authorOf(tx.Signers); refusal != nil || by.checkActive(s.registry) != nil {
+		if by, refusal := s.registry.authorOf(tx.Signers); refusal != nil || by.checkActive(s.registry) != nil {
 			return reason.New(reason.NotAuthorised, "only a service key can call contracts, and only enough admins of an active organisation can propose one"), nil
 		}
 	case k == nil || len(tx.Signers) > 1:
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil
 	case k.Role != record.KeyRoleGovernance:
-		if refusal := s.usableService(tx.Signers[0], k.Owner, now); refusal != nil {
+		if refusal := s.registry.usableService(tx.Signers[0], k.Owner, now); refusal != nil {
 			return refusal, nil
 		}
 	}
-	u, err := s.usage(workAccount(tx, k), now.Day())
+	u, err := s.records.usage(workAccount(tx, k), now.Day())
 	if err == nil && u.Work+tx.TotalWork() > ledger.DailyWork {
 		return reason.New(reason.WorkQuota, "%d of %d units are used", u.Work, uint64(ledger.DailyWork)), nil
 	}
@@ -51,18 +51,18 @@ func workAccount(tx *ledger.Tx, k *record.RegisteredKey) []byte {
 }
 
 // usableService checks that a key is a service key of an active organisation that may call contracts now.
-func (s *State) usableService(id ledger.Hash, owner ledger.OrgID, now ledger.Millis) *reason.Error {
-	if _, refusal := s.serviceKey([]ledger.Hash{id}, owner, ledger.RightCall, now, reason.NotAuthorised); refusal != nil {
+func (r *registry) usableService(id ledger.Hash, owner ledger.OrgID, now ledger.Millis) *reason.Error {
+	if _, refusal := r.serviceKey([]ledger.Hash{id}, owner, ledger.RightCall, now, reason.NotAuthorised); refusal != nil {
 		return reason.New(refusal.Code, "contracts are called by a valid service key with the right call")
 	}
-	if !s.active(owner) {
+	if !r.active(owner) {
 		return reason.New(reason.OrganisationState, "")
 	}
 	return nil
 }
 
-func (s *State) active(org ledger.OrgID) bool {
-	o := s.registry.orgs[org]
+func (r *registry) active(org ledger.OrgID) bool {
+	o := r.orgs[org]
 	return o != nil && o.State == ledger.OrgActive
 }
 
@@ -80,12 +80,12 @@ func (f *applier) chargeWork(tx *ledger.Tx) error {
 
 // addWork adds work to the daily count of an organisation or a governance key.
 func (f *applier) addWork(account []byte, work uint64) error {
-	u, err := f.st.usage(account, f.head.Time.Day())
+	u, err := f.st.records.usage(account, f.head.Time.Day())
 	if err != nil {
 		return err
 	}
 	u.Work += work
-	f.st.setUsage(account, u)
+	f.st.records.setUsage(account, u)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func validateCall(val *validator, op *operation, c *ledger.Call) (*outcome, erro
 	op.Effects.Call = effect
 	op.writes = make([]ledger.WriteEntry, len(h.writes))
 	for i, key := range slices.Sorted(maps.Keys(h.writes)) {
-		old, err := val.fold.st.value(c.Contract, key)
+		old, err := val.fold.st.records.value(c.Contract, key)
 		if err != nil {
 			return nil, err
 		}
@@ -137,7 +137,7 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 	if refusal := h.checkCallRight(tx.Signers[0], c); refusal != nil {
 		return nil, refusal
 	}
-	submitter := h.st.organisationName(payer.Owner)
+	submitter := h.st.registry.organisationName(payer.Owner)
 	h.signers = []contract.Signer{{Kind: contract.ServiceKey, KeyID: tx.Signers[0], Organisation: submitter}}
 	if c.Signed != nil {
 		if refusal := val.detached(h, c, submitter); refusal != nil {
@@ -170,7 +170,7 @@ func (val *validator) detached(h *host, c *ledger.Call, submitter string) *reaso
 	message := c.Message(h.st.channel.Channel)
 	id := ledger.Sum(message)
 	var earlier uint64
-	if found, err := h.st.get(record.KindSignedCall, id[:], &earlier); h.failed(err) || found {
+	if found, err := h.st.records.get(record.KindSignedCall, id[:], &earlier); h.failed(err) || found {
 		return reason.New(reason.CallRepeated, "in entry %d", earlier)
 	}
 	if !h.Charge(c.SignatureWork()) {
@@ -223,34 +223,34 @@ func applyCall(f *applier, op *operation, c *ledger.Call) error {
 	}
 	if c.Signed != nil {
 		id := ledger.Sum(c.Message(f.st.channel.Channel))
-		f.st.put(record.KindSignedCall, id[:], at)
+		f.st.records.put(record.KindSignedCall, id[:], at)
 	}
 	if c.Business != "" {
-		f.st.put(record.KindBusiness, record.CallKey(record.BusinessPrefix(c.Contract, c.Business), at), c.Command)
+		f.st.records.put(record.KindBusiness, record.CallKey(record.BusinessPrefix(c.Contract, c.Business), at), c.Command)
 	}
 	if len(e.Events) > 0 {
-		f.st.put(record.KindBusiness, record.CallKey(record.EventsPrefix(c.Contract), at), c.Command)
+		f.st.records.put(record.KindBusiness, record.CallKey(record.EventsPrefix(c.Contract), at), c.Command)
 	}
 	return nil
 }
 
 // value returns the record of a contract's key. It is the zero record if the key was never written.
-func (s *State) value(name, key string) (v record.Value, err error) {
-	_, err = s.get(record.KindValue, record.ContractKey(name, []byte(key)), &v)
+func (l *layer) value(name, key string) (v record.Value, err error) {
+	_, err = l.get(record.KindValue, record.ContractKey(name, []byte(key)), &v)
 	return v, err
 }
 
 // write applies a write entry. That entry gets the status good, and the key's previous entry is revoked.
 func (f *applier) write(w *ledger.WriteEntry, at uint64) error {
-	f.st.put(record.KindValue, record.ContractKey(w.Contract, w.Key), record.Value{LogIndex: at, Value: w.Value})
+	f.st.records.put(record.KindValue, record.ContractKey(w.Contract, w.Key), record.Value{LogIndex: at, Value: w.Value})
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
 	if w.Previous != 0 {
 		runs = append(runs, ledger.Run{First: w.Previous, Count: 1, Status: ledger.Revoked})
 	}
-	f.changed(runs, at)
+	f.st.records.changed(runs, at)
 	for _, r := range runs {
 		f.dirty[r.First/ledger.ChunkEntries] = true
-		if err := f.st.setStatus(r.First, r.Status); err != nil {
+		if err := f.st.records.setStatus(r.First, r.Status); err != nil {
 			return err
 		}
 	}
@@ -282,7 +282,7 @@ func (r *reader) awaitWrites(l *ledger.OpEntry, x *Examined, at uint64) error {
 // written checks and applies a write entry from an untrusted source.
 func (r *reader) written(w *ledger.WriteEntry, raw []byte) error {
 	at, want := r.st.Size(), &r.writes
-	old, err := r.st.value(w.Contract, string(w.Key))
+	old, err := r.st.records.value(w.Contract, string(w.Key))
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 const allCommands = "\x82\xf5\x80"
 
 // callRight returns a service key's right to call a contract. It is the zero record if the key never had one.
-func (s *State) callRight(key ledger.Hash, name string) (r record.CallRight, err error) {
-	raw, err := s.raw(record.KindCallRight, record.CallRightKey(key, name))
+func (l *layer) callRight(key ledger.Hash, name string) (r record.CallRight, err error) {
+	raw, err := l.raw(record.KindCallRight, record.CallRightKey(key, name))
 	if err != nil || raw == nil {
 		return r, err
 	}
@@ -29,7 +29,7 @@ func (s *State) callRight(key ledger.Hash, name string) (r record.CallRight, err
 
 // checkCallRight checks that a service key may submit or cosign a call.
 func (h *host) checkCallRight(key ledger.Hash, c *ledger.Call) *reason.Error {
-	right, err := h.st.callRight(key, c.Contract)
+	right, err := h.st.records.callRight(key, c.Contract)
 	if h.failed(err) || !right.Allows(c.Command) {
 		return reason.New(reason.CallNotAllowed, "key %x has no right to %s:%s", key, c.Contract, c.Command)
 	}
@@ -43,16 +43,16 @@ func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange)
 	switch {
 	case k == nil || k.Line == nil || k.Line.Rights&ledger.RightCall == 0:
 		return refuse(reason.New(reason.NotACaller, "")), nil
-	case !s.enoughAdmins(k.Owner, op.tx.Tx.Signers):
+	case !s.registry.enoughAdmins(k.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
-	case !c.Remove && !s.active(k.Owner):
+	case !c.Remove && !s.registry.active(k.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	e.Owner, e.Authority = new(k.Owner), ledger.ByOwner
 	if !c.Remove {
-		return s.checkAppointmentWork(k.Owner, val.header.Time)
+		return checkAppointmentWork(s.records, k.Owner, val.header.Time)
 	}
-	right, err := s.callRight(c.Key, c.Right.Contract)
+	right, err := s.records.callRight(c.Key, c.Right.Contract)
 	if err == nil && !right.Granted {
 		return refuse(reason.New(reason.CallNotAllowed, "")), nil
 	}
@@ -65,27 +65,27 @@ func applyCallRight(f *applier, _ *operation, c *ledger.CallRightChange) error {
 	if k == nil {
 		return fmt.Errorf("%w: a call right of an unknown key", ErrBadEntries)
 	}
-	f.putCallRight(c.Key, c.Right, !c.Remove)
+	f.st.records.putCallRight(c.Key, c.Right, !c.Remove)
 	if c.Remove {
 		return nil
 	}
 	return f.addWork(k.Owner[:], ledger.AppointmentWork)
 }
 
-func (f *applier) putCallRight(key ledger.Hash, r ledger.CallRight, granted bool) {
-	f.st.put(record.KindCallRight, record.CallRightKey(key, r.Contract),
+func (l *layer) putCallRight(key ledger.Hash, r ledger.CallRight, granted bool) {
+	l.put(record.KindCallRight, record.CallRightKey(key, r.Contract),
 		record.CallRight{Granted: granted, Commands: append([]string{}, r.Commands...)})
 }
 
 // addInitialRights writes the call rights and roles in a key's registration. They are not charged, because an
 // organisation can register only ledger.MaxOrganisationKeys keys. A role replaces those that the owner gave the key
 // while it was a bare key, which no longer count.
-func (f *applier) addInitialRights(l *ledger.LineKey) {
-	id := ledger.Sum(l.SPKI)
-	for _, r := range l.Calls {
-		f.putCallRight(id, r, true)
+func addInitialRights(l *layer, line *ledger.LineKey) {
+	id := ledger.Sum(line.SPKI)
+	for _, r := range line.Calls {
+		l.putCallRight(id, r, true)
 	}
-	for _, r := range l.Roles {
-		f.st.put(record.KindRoles, record.RolesKey(r.Contract, id, l.Owner), []record.Appointment{{Role: r.Role}})
+	for _, r := range line.Roles {
+		l.put(record.KindRoles, record.RolesKey(r.Contract, id, line.Owner), []record.Appointment{{Role: r.Role}})
 	}
 }

@@ -31,8 +31,7 @@ type endorser struct {
 
 // issuer returns the CA that a publication names, and checks that it may endorse the publication now with these
 // signers. The order of the checks is part of the protocol.
-func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Millis) (*endorser, *reason.Error) {
-	r := s.registry
+func (r *registry) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Millis) (*endorser, *reason.Error) {
 	ca := r.cas[*p.CA]
 	if ca == nil {
 		return nil, reason.New(reason.IssuerNotRegistered, "%x", *p.CA)
@@ -43,7 +42,7 @@ func (s *State) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.Mill
 		return nil, reason.New(reason.CANotActive, "")
 	case org == nil || org.State != ledger.OrgActive:
 		return nil, reason.New(reason.OrganisationState, "")
-	case s.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
+	case r.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
 		return nil, reason.New(reason.Countersignature, "")
 	}
 	line := &record.RegisteredKey{Role: record.KeyRoleCA, Owner: ca.Owner, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}}
@@ -64,8 +63,8 @@ func (v *endorser) issued(cert *profile.Certificate, facts Facts) *reason.Error 
 // authenticateNewKey authenticates a signer whose key is neither registered nor published. The key must belong to the
 // certificate that p publishes, and a registered CA must have signed that certificate. Otherwise anyone could fill the
 // log with transactions signed by new keys.
-func (s *State) authenticateNewKey(p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts) *reason.Error {
-	v, refusal := s.issuer(p, signers, now)
+func authenticateNewKey(r *registry, p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts) *reason.Error {
+	v, refusal := r.issuer(p, signers, now)
 	if refusal != nil {
 		return refusal
 	}
@@ -86,7 +85,7 @@ func (val *validator) chain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (
 
 // caEndorser is like chain, but does not check the certificate's issuer name.
 func (val *validator) caEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
-	v, refusal := val.fold.st.issuer(p, tx.Tx.Signers, val.header.Time)
+	v, refusal := val.fold.st.registry.issuer(p, tx.Tx.Signers, val.header.Time)
 	if refusal != nil {
 		return nil, refuse(refusal)
 	}
@@ -103,16 +102,16 @@ func (val *validator) caEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Examin
 // key or a line key of the CA's owner must sign. The owner's admins must also sign if the CA or the line key is
 // bulk-revoked.
 func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
-	s := val.fold.st
+	r := val.fold.st.registry
 	v, refusal := val.caEndorser(tx, p, x)
 	if refusal != nil {
 		return nil, refusal
 	}
-	signers, admins := tx.Tx.Signers, s.registry.admins(v.ca.Owner, tx.Tx.Signers)
-	bulkRevoke := s.needsCountersignature(s.registry.keys[v.id])
+	signers, admins := tx.Tx.Signers, r.admins(v.ca.Owner, tx.Tx.Signers)
+	bulkRevoke := r.needsCountersignature(r.keys[v.id])
 	if !slices.Contains(signers, x.SPKI) {
 		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
-			k := s.registry.keys[id]
+			k := r.keys[id]
 			return k != nil && k.Role == record.KeyRoleLine && k.Owner == v.ca.Owner
 		})
 		if i < 0 {
@@ -122,7 +121,7 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 		if refused != nil {
 			return nil, refused
 		}
-		v.submitter, v.attests, bulkRevoke = line.Line, p.Attested, bulkRevoke || s.needsCountersignature(line)
+		v.submitter, v.attests, bulkRevoke = line.Line, p.Attested, bulkRevoke || r.needsCountersignature(line)
 	}
 	if others := uint64(len(signers) - 1); others > 0 && (!bulkRevoke || admins != others) {
 		return nil, refuse(reason.New(reason.WrongSigners, "only a bulk-revoked key needs additional signers"))
@@ -205,14 +204,14 @@ func (r *registry) issuerBits(p *ledger.Publish, cert *profile.Certificate) []by
 
 // checkEvidence checks that the evidence in the effects of a publication or rekey matches the operation. possession
 // lists the kinds of proof of possession that the operation may have.
-func (f *applier) checkEvidence(p *ledger.Publish, e *ledger.Effects, possession ...uint64) error {
+func checkEvidence(r *registry, p *ledger.Publish, e *ledger.Effects, possession ...uint64) error {
 	if p.CA == nil {
 		if e.Evidence == ledger.EvidenceChain {
 			return fmt.Errorf("%w: the effects name a CA as endorser, but the operation does not", ErrBadEntries)
 		}
 		return nil
 	}
-	ca := f.st.registry.cas[*p.CA]
+	ca := r.cas[*p.CA]
 	switch {
 	case ca == nil:
 		return fmt.Errorf("%w: the endorsing CA is not registered", ErrBadEntries)

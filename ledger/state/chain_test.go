@@ -130,8 +130,8 @@ func load(t testing.TB, store state.Loader, entries [][]byte) *state.State {
 	return s
 }
 
-// edit changes a key's record directly, to reach states that no current operation produces.
-func (x *chain) edit(spki []byte, change func(*record.Key)) {
+// editKeyRecord changes a key's record directly, to reach states that no current operation produces.
+func editKeyRecord(x *chain, spki []byte, change func(*record.Key)) {
 	x.t.Helper()
 	id := ledger.Sum(spki)
 	k, err := x.head.Key(id)

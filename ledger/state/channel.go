@@ -30,7 +30,7 @@ func enactChannel(e *enactment, c *ledger.Channel) (*reason.Error, error) {
 	if len(s.registry.channels) >= ledger.MaxChannels {
 		return reason.New(reason.TooManyChannels, "%d", ledger.MaxChannels), nil
 	}
-	if refusal := s.checkConsent(c); refusal != nil {
+	if refusal := checkConsent(s, c); refusal != nil {
 		return refusal, nil
 	}
 	e.keepChannel(&ledger.FurtherChannel{Channel: *c, LogIndex: e.by.logIndex, Decision: e.by.decision})
@@ -38,9 +38,9 @@ func enactChannel(e *enactment, c *ledger.Channel) (*reason.Error, error) {
 }
 
 // checkConsent checks that every member of an additional channel is an active organisation that has consented.
-func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
+func checkConsent(s *State, c *ledger.Channel) *reason.Error {
 	for _, name := range c.Members {
-		if id, _ := s.organisationNamed(name); !s.active(id) {
+		if id, _ := s.registry.organisationNamed(name); !s.registry.active(id) {
 			return reason.New(reason.ChannelMemberUnknown, "%q", name)
 		}
 	}
@@ -53,8 +53,8 @@ func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
 		signers = append(signers, consent.Key)
 	}
 	for _, name := range c.Members {
-		id, _ := s.organisationNamed(name)
-		if !s.enoughAdmins(id, signers) {
+		id, _ := s.registry.organisationNamed(name)
+		if !s.registry.enoughAdmins(id, signers) {
 			return reason.New(reason.ChannelConsent, "%q", name)
 		}
 	}
@@ -64,11 +64,11 @@ func (s *State) checkConsent(c *ledger.Channel) *reason.Error {
 // validateChannel validates an operation in which a member restates a channel's definition. It is accepted only if it
 // matches the recorded definition exactly, so its receipt proves that a vote created the channel.
 func validateChannel(val *validator, op *operation, c *ledger.Channel) (*outcome, error) {
-	by, _, ok := val.fold.st.voters(op.tx.Tx.Signers)
+	by, _, ok := val.fold.st.registry.voters(op.tx.Tx.Signers)
 	if !ok || len(by) != 1 {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
-	if val.fold.st.findChannel(c) == nil {
+	if val.fold.st.registry.findChannel(c) == nil {
 		return refuse(reason.New(reason.ChannelNotCreated, "%q", c.Name)), nil
 	}
 	op.Effects.Members = by
@@ -76,8 +76,8 @@ func validateChannel(val *validator, op *operation, c *ledger.Channel) (*outcome
 }
 
 // findChannel returns the recorded channel that equals c in every field, or nil.
-func (s *State) findChannel(c *ledger.Channel) *ledger.FurtherChannel {
-	rec := s.registry.channels[c.Name]
+func (r *registry) findChannel(c *ledger.Channel) *ledger.FurtherChannel {
+	rec := r.channels[c.Name]
 	if rec == nil || !bytes.Equal(ledger.Encode(rec.Channel), ledger.Encode(c)) {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (s *State) findChannel(c *ledger.Channel) *ledger.FurtherChannel {
 
 // applyChannel applies an operation that validateChannel accepted.
 func applyChannel(f *applier, op *operation, c *ledger.Channel) error {
-	rec := f.st.findChannel(c)
+	rec := f.st.registry.findChannel(c)
 	if rec == nil {
 		return fmt.Errorf("%w: the restated channel does not match any created channel", ErrBadEntries)
 	}
@@ -100,5 +100,5 @@ func applyChannel(f *applier, op *operation, c *ledger.Channel) error {
 // keepChannel writes the record of an additional channel. The caller must have called cloneRegistry.
 func (f *applier) keepChannel(rec *ledger.FurtherChannel) {
 	f.st.registry.channels[rec.Name] = rec
-	f.st.put(record.KindFurther, rec.ID[:], rec)
+	f.st.records.put(record.KindFurther, rec.ID[:], rec)
 }

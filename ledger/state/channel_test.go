@@ -15,9 +15,9 @@ import (
 
 // draftedChannel returns the genesis block of a further channel for the consortium's first members, and the operation that
 // creates it on the main channel.
-func (x *chain) draftedChannel(name string, nonce byte, members int) ([]byte, *ledger.Channel) {
+func draftedChannel(x *chain, name string, nonce byte, members int) ([]byte, *ledger.Channel) {
 	x.t.Helper()
-	d := x.draft(name, nonce, members)
+	d := draftChannel(x, name, nonce, members)
 	var sigs []*ledger.DraftSignature
 	for _, who := range []string{govA, govB, govC, govD}[:members] {
 		s, err := d.Sign(x.c.Signer(who), x.c.Signer(path.Dir(who)+"/admin-1"))
@@ -33,7 +33,7 @@ func (x *chain) draftedChannel(name string, nonce byte, members int) ([]byte, *l
 	return raw, c
 }
 
-func (x *chain) draft(name string, nonce byte, members int) *ledger.ChannelDraft {
+func draftChannel(x *chain, name string, nonce byte, members int) *ledger.ChannelDraft {
 	x.t.Helper()
 	f, _ := x.c.GenesisConfig(members, plenty)
 	f.Channel, f.ProtocolVersion, f.Main, f.Nonce = name, ledger.NewestProtocolVersion, x.head.Channel().Channel, [16]byte{nonce}
@@ -46,8 +46,8 @@ func (x *chain) draft(name string, nonce byte, members int) *ledger.ChannelDraft
 
 func channelBody(c *ledger.Channel) []byte { return ledger.EncodeBody(ledger.OpChannel, c) }
 
-// further returns a channel's record, or nil if there is none.
-func (x *chain) further(id ledger.Hash) *ledger.FurtherChannel {
+// furtherChannel returns a channel's record, or nil if there is none.
+func furtherChannel(x *chain, id ledger.Hash) *ledger.FurtherChannel {
 	x.t.Helper()
 	raw, err := x.store.Get(state.Key(record.KindFurther, id[:]))
 	if err != nil || raw == nil {
@@ -64,8 +64,8 @@ func (x *chain) further(id ledger.Hash) *ledger.FurtherChannel {
 // its names does not identify it.
 func TestChannelIDIsSalted(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	_, one := x.draftedChannel("b2b", 1, 3)
-	_, other := x.draftedChannel("b2b", 2, 3)
+	_, one := draftedChannel(x, "b2b", 1, 3)
+	_, other := draftedChannel(x, "b2b", 2, 3)
 	if one.ID == other.ID || one.Genesis == other.Genesis {
 		t.Errorf("ids %x, %x; genesis blocks %x, %x", one.ID, other.ID, one.Genesis, other.Genesis)
 	}
@@ -74,18 +74,18 @@ func TestChannelIDIsSalted(t *testing.T) {
 // TestCreateFurtherChannel creates a channel by vote, restates it and starts it.
 func TestCreateFurtherChannel(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	raw, c := x.draftedChannel("b2b", 1, 3)
+	raw, c := draftedChannel(x, "b2b", 1, 3)
 	expect(t, x.one(channelBody(c), govA), reason.ChannelNotCreated)
 	index := x.decide(x.proposal(1, channelBody(c)))
 	p := x.wantState(index, ledger.ProposalInForce)
-	rec := x.further(c.ID)
+	rec := furtherChannel(x, c.ID)
 	if rec == nil || rec.Name != "b2b" || len(rec.Members) != 3 || rec.LogIndex != index || rec.Decision != p.LogIndex || rec.Restated != 0 {
 		t.Fatalf("the record says %+v", rec)
 	}
 	x.reload()
 	v := x.one(channelBody(c), govD)
 	expect(t, v, reason.Accepted)
-	if rec = x.further(c.ID); rec.Restated != v.LogIndex {
+	if rec = furtherChannel(x, c.ID); rec.Restated != v.LogIndex {
 		t.Errorf("restated in entry %d, the record says %d", v.LogIndex, rec.Restated)
 	}
 	for name, mutate := range map[string]func(*ledger.Channel){
@@ -122,11 +122,11 @@ func TestCreateFurtherChannel(t *testing.T) {
 // TestFurtherChannelRefusals checks that invalid channels cannot be proposed.
 func TestFurtherChannelRefusals(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	_, taken := x.draftedChannel("taken", 1, 3)
+	_, taken := draftedChannel(x, "taken", 1, 3)
 	x.decide(x.proposal(1, channelBody(taken)))
-	_, good := x.draftedChannel("b2b", 2, 3)
-	_, own := x.draftedChannel("main", 3, 3)
-	_, named := x.draftedChannel("taken", 4, 3)
+	_, good := draftedChannel(x, "b2b", 2, 3)
+	_, own := draftedChannel(x, "main", 3, 3)
+	_, named := draftedChannel(x, "taken", 4, 3)
 	for name, row := range map[string]struct {
 		from   *ledger.Channel
 		mutate func(*ledger.Channel)
@@ -165,8 +165,8 @@ func TestFurtherChannelRefusals(t *testing.T) {
 // when it would take effect.
 func TestFurtherChannelsWithOneName(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	_, a := x.draftedChannel("b2b", 1, 3)
-	_, b := x.draftedChannel("b2b", 2, 2)
+	_, a := draftedChannel(x, "b2b", 1, 3)
+	_, b := draftedChannel(x, "b2b", 2, 2)
 	first, d1 := x.propose(x.proposal(1, channelBody(a)), govA)
 	second, d2 := x.propose(x.proposal(2, channelBody(b)), govB)
 	for _, who := range []string{govA, govB, govC} {
@@ -186,17 +186,17 @@ func TestFurtherChannelsWithOneName(t *testing.T) {
 
 func TestOnlyTheMainChannelCreatesChannels(t *testing.T) {
 	x := start(t, 4, plenty, func(f *ledger.GenesisConfig) { f.Main = ledger.Hash{5} })
-	_, c := x.draftedChannel("b2b", 1, 3)
+	_, c := draftedChannel(x, "b2b", 1, 3)
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, channelBody(c))), govA), reason.NotTheMainChannel)
 }
 
 func TestChannelDraftRejectsTampering(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	d := x.draft("b2b", 1, 3)
+	d := draftChannel(x, "b2b", 1, 3)
 	if _, err := d.Sign(x.c.Signer(govD)); err == nil {
 		t.Error("a non-member signed the draft")
 	}
-	other := x.draft("b2b", 2, 3)
+	other := draftChannel(x, "b2b", 2, 3)
 	var sigs []*ledger.DraftSignature
 	for _, who := range []string{govA, govB, govC} {
 		s, err := d.Sign(x.c.Signer(who), x.c.Signer(path.Dir(who)+"/admin-1"))
@@ -228,10 +228,10 @@ func TestChannelDraftRejectsTampering(t *testing.T) {
 func TestChannelLimit(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	for i := range ledger.MaxChannels {
-		_, c := x.draftedChannel(fmt.Sprint("channel-", i), 1, 1)
+		_, c := draftedChannel(x, fmt.Sprint("channel-", i), 1, 1)
 		x.decide(x.proposal(1, channelBody(c)))
 	}
-	_, c := x.draftedChannel("one-more", 1, 1)
+	_, c := draftedChannel(x, "one-more", 1, 1)
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(2, channelBody(c))), govA), reason.TooManyChannels)
 }
 

@@ -62,8 +62,8 @@ func (b crashBook) isQuarantined(subject []byte) bool {
 	return ok
 }
 
-func (s *State) loadCrashes(store Loader) error {
-	book := s.registry.crashes
+func (r *registry) loadCrashes(store Loader) error {
+	book := r.crashes
 	for rec, err := range store.Records(record.KindQuarantine, nil) {
 		var q record.Quarantine
 		if err == nil {
@@ -120,13 +120,13 @@ func (r *registry) hasRegisteredSigner(tx *ledger.Tx) bool {
 // putCrash writes a crash record. The caller must have called cloneRegistry.
 func (f *applier) putCrash(id ledger.Hash, r record.Crash) {
 	f.st.registry.crashes.setCrash(id, r)
-	f.st.put(record.KindCrash, id[:], r)
+	f.st.records.put(record.KindCrash, id[:], r)
 }
 
 // putQuarantine writes a quarantine record. The caller must have called cloneRegistry.
 func (f *applier) putQuarantine(subject []byte, q record.Quarantine) {
 	f.st.registry.crashes.setQuarantine(subject, q)
-	f.st.put(record.KindQuarantine, subject, q)
+	f.st.records.put(record.KindQuarantine, subject, q)
 }
 
 // checkQuarantine refuses an operation that one of its signers may not make during a quarantine. Revocations are always
@@ -199,12 +199,12 @@ func enactRelease(e *enactment, a *ledger.Release) (*reason.Error, error) {
 }
 
 // checkStatementSigners checks that the signers are the governance keys of a quorum, and returns the members' numbers.
-func (s *State) checkStatementSigners(signers []ledger.Hash) ([]uint64, *reason.Error) {
-	by, m, ok := s.voters(signers)
+func checkStatementSigners(r *registry, signers []ledger.Hash) ([]uint64, *reason.Error) {
+	by, m, ok := r.voters(signers)
 	if !ok {
 		return nil, reason.New(reason.NotAMember, "only governance keys can sign a statement")
 	}
-	if n := s.registry.countMembers(signers); n < m.Quorum {
+	if n := r.countMembers(signers); n < m.Quorum {
 		return nil, reason.New(reason.NotAuthorised, "a statement needs the governance keys of %d members, but has %d", m.Quorum, n)
 	}
 	return by, nil
@@ -228,7 +228,7 @@ func (s *State) CheckCrashStatement(tx *ledger.Parsed, b *ledger.Block, facts Fa
 // CheckStatementSignatures checks that a quorum of this channel has signed tx. It ignores the expiry: once some members
 // have used a statement, the others must be able to use it too. An error means that the store failed.
 func (s *State) CheckStatementSignatures(tx *ledger.Parsed, facts Facts) (*reason.Error, error) {
-	if _, refusal := s.checkStatementSigners(tx.Tx.Signers); refusal != nil {
+	if _, refusal := checkStatementSigners(s.registry, tx.Tx.Signers); refusal != nil {
 		return refusal, nil
 	}
 	refusal, _, err := s.checkTransaction(tx, max(tx.Tx.Expires, 1)-1, facts)
@@ -257,13 +257,13 @@ func (s *State) neverExpires(tx *ledger.Parsed) bool {
 	if a == nil || !s.Awaits(a) {
 		return false
 	}
-	_, refusal := s.checkStatementSigners(tx.Tx.Signers)
+	_, refusal := checkStatementSigners(s.registry, tx.Tx.Signers)
 	return refusal == nil
 }
 
 // validateCrashStatement validates a statement that justifies an earlier refusal. It cannot cause one.
 func validateCrashStatement(val *validator, op *operation, a *ledger.CrashStatement) (*outcome, error) {
-	by, refusal := val.fold.st.checkStatementSigners(op.tx.Tx.Signers)
+	by, refusal := checkStatementSigners(val.fold.st.registry, op.tx.Tx.Signers)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -276,7 +276,7 @@ func validateCrashStatement(val *validator, op *operation, a *ledger.CrashStatem
 
 // applyCrashStatement applies a statement.
 func applyCrashStatement(f *applier, op *operation, a *ledger.CrashStatement) error {
-	if by, refusal := f.st.checkStatementSigners(f.tx.Tx.Signers); refusal != nil || !slices.Equal(by, op.Effects.Members) || !f.st.Awaits(a) {
+	if by, refusal := checkStatementSigners(f.st.registry, f.tx.Tx.Signers); refusal != nil || !slices.Equal(by, op.Effects.Members) || !f.st.Awaits(a) {
 		return fmt.Errorf("%w: the statement lacks a quorum or matches no refusal", ErrBadEntries)
 	}
 	book := f.cloneRegistry().crashes

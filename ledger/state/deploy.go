@@ -18,15 +18,15 @@ type author struct {
 }
 
 // authorOf returns the author that the signers stand for, or why they stand for none.
-func (s *State) authorOf(signers []ledger.Hash) (author, *reason.Error) {
-	if by, _, ok := s.voters(signers); ok {
+func (r *registry) authorOf(signers []ledger.Hash) (author, *reason.Error) {
+	if by, _, ok := r.voters(signers); ok {
 		return author{members: by}, nil
 	}
-	first := s.registry.keys[signers[0]]
-	if first == nil || s.registry.admins(first.Owner, signers) != uint64(len(signers)) {
+	first := r.keys[signers[0]]
+	if first == nil || r.admins(first.Owner, signers) != uint64(len(signers)) {
 		return author{}, reason.New(reason.NotAMember, "")
 	}
-	if !s.enoughAdmins(first.Owner, signers) {
+	if !r.enoughAdmins(first.Owner, signers) {
 		return author{}, reason.New(reason.NotAuthorised, "")
 	}
 	return author{organisation: new(first.Owner)}, nil
@@ -73,7 +73,7 @@ func (a author) textCounters(signers []ledger.Hash) ([]ledger.Hash, uint64) {
 
 // validateSource validates an operation that stores part of a contract's source.
 func validateSource(val *validator, op *operation, _ *ledger.Source) (*outcome, error) {
-	by, refusal := val.fold.st.authorOf(op.tx.Tx.Signers)
+	by, refusal := val.fold.st.registry.authorOf(op.tx.Tx.Signers)
 	if refusal == nil {
 		refusal = by.checkActive(val.fold.st.registry)
 	}
@@ -86,7 +86,7 @@ func validateSource(val *validator, op *operation, _ *ledger.Source) (*outcome, 
 
 func applySource(f *applier, op *operation, a *ledger.Source) error {
 	id := ledger.Sum(a.Text)
-	f.st.put(record.KindSource, id[:], a)
+	f.st.records.put(record.KindSource, id[:], a)
 	if f.head.Height == 0 {
 		return nil
 	}
@@ -97,7 +97,7 @@ func applySource(f *applier, op *operation, a *ledger.Source) error {
 func (val *validator) checkTextQuota(by author, tx *ledger.Parsed) (*outcome, error) {
 	counters, limit := by.textCounters(tx.Tx.Signers)
 	for _, id := range counters {
-		u, err := val.fold.st.usage(id[:], val.header.Time.Day())
+		u, err := val.fold.st.records.usage(id[:], val.header.Time.Day())
 		if err != nil {
 			return nil, err
 		}
@@ -112,12 +112,12 @@ func (val *validator) checkTextQuota(by author, tx *ledger.Parsed) (*outcome, er
 func (f *applier) countText(by author) error {
 	counters, _ := by.textCounters(f.tx.Tx.Signers)
 	for _, id := range counters {
-		u, err := f.st.usage(id[:], f.head.Time.Day())
+		u, err := f.st.records.usage(id[:], f.head.Time.Day())
 		if err != nil {
 			return err
 		}
 		u.Published++
-		f.st.setUsage(id[:], u)
+		f.st.records.setUsage(id[:], u)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func deployKind(_ *State, d *ledger.Deploy) kind {
 // deploy checks a deployment against the current state and applies it. It compiles nothing. An error means that the
 // store failed.
 func (f *applier) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error) {
-	rec, err := record.ReadContract(f.st.raw, d.Name)
+	rec, err := record.ReadContract(f.st.records.raw, d.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (f *applier) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error)
 	case len(d.Parts) == 0:
 		rec.Paused = d.Paused
 	default:
-		source, err := record.ReadSource(f.st.raw, d.Parts)
+		source, err := record.ReadSource(f.st.records.raw, d.Parts)
 		if err != nil {
 			return nil, err
 		}
@@ -167,7 +167,7 @@ func (f *applier) deploy(d *ledger.Deploy, by provenance) (*reason.Error, error)
 		}
 		rec = &record.Contract{Deploy: *d, Code: ledger.Sum(source), LogIndex: by.logIndex, Decision: by.decision}
 	}
-	f.st.put(record.KindContract, record.ContractKey(d.Name, nil), rec)
+	f.st.records.put(record.KindContract, record.ContractKey(d.Name, nil), rec)
 	return nil, nil
 }
 
@@ -184,14 +184,14 @@ func applyDeploy(f *applier, op *operation, d *ledger.Deploy) error {
 
 // compileContracts checks that every contract in a proposal compiles and accepts its parameters. This is checked when
 // the proposal is made, because Fold has no contract runtime when it applies the deciding vote.
-func (s *State) compileContracts(p *ledger.Propose, facts Facts) (*reason.Error, error) {
+func compileContracts(l *layer, p *ledger.Propose, facts Facts) (*reason.Error, error) {
 	for _, raw := range p.Bodies {
 		_, args, _ := ledger.ParseBody(raw)
 		d, ok := args.(*ledger.Deploy)
 		if !ok || len(d.Parts) == 0 {
 			continue
 		}
-		source, err := record.ReadSource(s.raw, d.Parts)
+		source, err := record.ReadSource(l.raw, d.Parts)
 		if err != nil {
 			return nil, err
 		}

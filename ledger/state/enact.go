@@ -104,7 +104,7 @@ func withdrawKind(*State, *ledger.Withdraw) kind { return kind{quorum, removesPr
 func enactWithdraw(e *enactment, a *ledger.Withdraw) (*reason.Error, error) {
 	p := e.st.registry.proposals[a.Proposal]
 	if p == nil {
-		return e.st.notOpen(a.Proposal)
+		return notOpen(e.st.records, a.Proposal)
 	}
 	rec := *p
 	rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, e.head.Time, e.by.logIndex

@@ -215,7 +215,9 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 	}
 	h.all = nil
 	step(genesis)
-	first := ledger.EncodeBody(ledger.OpPropose, h.proposal(200, ruleBody(0, nil, ruleTexts()[0], "")))
+	spares := h.namespaces("op-one")
+	first := ledger.EncodeBody(ledger.OpPropose, h.proposal(200, ruleBody(0, nil, ruleTexts()[0], ""),
+		end(spares[0]), transfer(spares[1], h.org("other-cells"))))
 	step(h.next(h.chain.tx([][]byte{first}, govA)))
 	v := h.proposals[0]
 	step(h.next(h.chain.tx([][]byte{vote(v.Proposal, v.Digest, ledger.Approve)}, govA, govB, govC)))

@@ -337,7 +337,7 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 		}
 		return k.SPKI, nil, nil
 	}
-	if spki := s.relayer(tx, id); spki != nil {
+	if spki := relayer(s.registry, tx, id); spki != nil {
 		return spki, nil, nil
 	}
 	// An unknown key must not be able to make the node parse or log a large number of bodies.
@@ -364,7 +364,7 @@ func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, 
 			case x.Certificate == nil:
 				why = reasonOf(x.NoParse) // the certificate does not parse, so its key is unknown
 			case x.SPKI == id:
-				return x.Certificate.SPKI, s.authenticateNewKey(p, x, tx.Tx.Signers, now, facts), nil
+				return x.Certificate.SPKI, authenticateNewKey(s.registry, p, x, tx.Tx.Signers, now, facts), nil
 			}
 		}
 	}
@@ -403,6 +403,6 @@ func (s *State) maySign(key, target ledger.Hash, body []byte) (bool, error) {
 			return err == nil, err
 		}
 	}
-	u, err := s.unprovenKey(key)
+	u, err := s.records.unprovenKey(key)
 	return len(u.Users) > 0 && ledger.IsRevocation(body), err
 }

@@ -7,5 +7,5 @@ func MayHaveAll(s *State) {
 	for i := range all {
 		all[i] = ^uint64(0)
 	}
-	s.filter.parts = []filterPart{{blocks: []filterBlock{all}, limit: 1}}
+	s.records.filter.parts = []filterPart{{blocks: []filterBlock{all}, limit: 1}}
 }

@@ -3,7 +3,6 @@ package state
 import (
 	"errors"
 	"fmt"
-	"maps"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -95,7 +94,7 @@ func newApplier(st *State) *applier {
 
 func (f *applier) header(b *ledger.Block) { f.head, f.headHash = b.Header, b.Hash }
 
-// fork returns a applier on a child layer, sized for the given number of operations. The caller keeps its writes by
+// fork returns an applier on a child layer, sized for the given number of operations. The caller keeps its writes by
 // calling adopt, or discards them by dropping it.
 func (f *applier) fork(operations int) *applier {
 	c := *f
@@ -105,14 +104,7 @@ func (f *applier) fork(operations int) *applier {
 }
 
 func (f *applier) adopt(c *applier) {
-	if len(f.st.writes) == 0 {
-		f.st.writes = c.st.writes // avoids a copy, because a full block is usually one transaction
-	} else {
-		maps.Copy(f.st.writes, c.st.writes)
-	}
-	for k, u := range c.st.counts {
-		f.st.counts[k] = u
-	}
+	f.st.records.adopt(c.st.records)
 	for n := range c.dirty {
 		f.dirty[n] = true
 	}
@@ -132,10 +124,10 @@ func (f *applier) transaction(env *ledger.Envelope, codes []reason.Code, raw []b
 	if f.st.Size() == 0 {
 		f.st.channel.Channel = env.ID
 	}
-	f.st.put(record.KindTx, env.ID[:], record.Tx{LogIndex: f.st.Size(), Height: f.head.Height})
+	f.st.records.put(record.KindTx, env.ID[:], record.Tx{LogIndex: f.st.Size(), Height: f.head.Height})
 	for i, c := range codes {
 		if !c.OK() {
-			f.st.put(record.KindRefusal, record.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), record.Refusal{Code: c})
+			f.st.records.put(record.KindRefusal, record.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), record.Refusal{Code: c})
 		}
 	}
 	if crashed(codes) {
@@ -180,12 +172,12 @@ func (f *applier) epoch(e *ledger.Epoch, raw []byte) error {
 	}
 	at := f.st.Size()
 	f.append(raw)
-	f.st.writeCounts()
+	f.st.records.writeCounts()
 	f.beginMembers()
 	c := &f.st.channel
 	c.Log, c.Height, c.Header, c.View, c.Time, c.Size = f.head.Log, f.head.Height, f.headHash, f.head.View, f.head.Time, f.st.Size()
-	f.st.put(record.KindHeight, Uint64Key(f.head.Height),
+	f.st.records.put(record.KindHeight, Uint64Key(f.head.Height),
 		record.Block{First: f.first, Epoch: at, Header: f.headHash, Time: f.head.Time})
-	f.st.put(record.KindChannel, nil, *c)
+	f.st.records.put(record.KindChannel, nil, *c)
 	return nil
 }

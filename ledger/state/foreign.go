@@ -19,7 +19,7 @@ const maxPerServiceKey = record.MaxCertificatesPerKey / 4
 // validateForeign validates the publication of a foreign device.
 func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome, error) {
 	s, tx, e := val.fold.st, op.tx, &op.Effects
-	service, refusal := s.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time, reason.NotAuthorised)
+	service, refusal := s.registry.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time, reason.NotAuthorised)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -32,7 +32,7 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 	case !known:
 		return refuse(reason.New(reason.ProfileNotGranted, "%d is not known", a.Profile)), nil
 	}
-	k, refusal, err := s.foreignRecord(a, val.header.Time)
+	k, refusal, err := foreignRecord(s, a, val.header.Time)
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
@@ -50,18 +50,18 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 
 // foreignRecord returns the record that takes the publication of a foreign device, or why there can be none. Apart from
 // the key's own report of a compromise, it considers only the same operator's foreign records.
-func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*record.Key, *reason.Error, error) {
+func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key, *reason.Error, error) {
 	key, device := ledger.Sum(a.SPKI), a.Device()
-	uses, err := s.unprovenKey(key)
+	uses, err := s.records.unprovenKey(key)
 	if err != nil || uses.Blocklisted {
 		return nil, reason.New(reason.KeyBlocklisted, ""), err
 	}
 	if newest := userOf(&uses, a.Operator).Foreign; newest != nil {
-		if refusal, err := s.foreignKeyFree(*newest, device); refusal != nil || err != nil {
+		if refusal, err := foreignKeyFree(s, *newest, device); refusal != nil || err != nil {
 			return nil, refusal, err
 		}
 	}
-	if refusal, err := s.foreignNameFree(device, key, now); refusal != nil || err != nil {
+	if refusal, err := foreignNameFree(s, device, key, now); refusal != nil || err != nil {
 		return nil, refusal, err
 	}
 	k, err := s.Key(a.ID())
@@ -78,7 +78,7 @@ func (s *State) foreignRecord(a *ledger.Foreign, now ledger.Millis) (*record.Key
 
 // foreignKeyFree checks that the operator's newest foreign record of a key allows another publication. It does if a
 // service key revoked it, or if the service key that published it was revoked in bulk.
-func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
+func foreignKeyFree(s *State, id, device ledger.Hash) (*reason.Error, error) {
 	k, err := s.Key(id)
 	if err != nil {
 		return nil, err
@@ -104,12 +104,12 @@ func (s *State) foreignKeyFree(id, device ledger.Hash) (*reason.Error, error) {
 
 // foreignNameFree checks that a foreign device is not retired, and that no other key still has its name or a live
 // operator certificate under it.
-func (s *State) foreignNameFree(device, key ledger.Hash, now ledger.Millis) (*reason.Error, error) {
+func foreignNameFree(s *State, device, key ledger.Hash, now ledger.Millis) (*reason.Error, error) {
 	var d record.Device
-	if found, err := s.get(record.KindDevice, device[:], &d); err != nil || !found {
+	if found, err := s.records.get(record.KindDevice, device[:], &d); err != nil || !found {
 		return nil, err
 	}
-	p, err := record.ReadPublication(s.raw, d.LogIndex)
+	p, err := record.ReadPublication(s.records.raw, d.LogIndex)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (s *State) foreignNameFree(device, key ledger.Hash, now ledger.Millis) (*re
 // applyForeign applies the publication of a foreign device.
 func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 	e, at := &op.Effects, op.at
-	k, refusal, err := f.st.foreignRecord(a, e.Time)
+	k, refusal, err := foreignRecord(f.st, a, e.Time)
 	if refusal != nil || err != nil {
 		return orBadEntries(refusal, err)
 	}
@@ -143,7 +143,7 @@ func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 		!slices.Equal(e.Runs, []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}) {
 		return fmt.Errorf("%w: the effects do not match the foreign device", ErrBadEntries)
 	}
-	uses, err := f.st.unprovenKey(k.KeyID)
+	uses, err := f.st.records.unprovenKey(k.KeyID)
 	if err != nil {
 		return err
 	}
@@ -152,18 +152,18 @@ func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}})
 	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: k.Owner, Device: k.Device, Endorser: *e.Endorser, Published: e.Time,
 		NotAfter: notAfter(a.Identity())}
-	f.st.put(record.KindUnprovenKey, k.KeyID[:], uses)
-	f.st.write(record.KindKey, k.ID[:], k.Encode())
-	f.st.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())
-	f.st.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
-	return f.count([][]byte{e.Endorser[:], k.Owner[:]}, e.Time, at)
+	f.st.records.put(record.KindUnprovenKey, k.KeyID[:], uses)
+	f.st.records.write(record.KindKey, k.ID[:], k.Encode())
+	f.st.records.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())
+	f.st.records.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
+	return f.st.records.count([][]byte{e.Endorser[:], k.Owner[:]}, e.Time, at)
 }
 
 // serviceRevokes reports whether a status change is the revocation of a foreign device by its operator's service key.
-func (s *State) serviceRevokes(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
+func serviceRevokes(r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
 	if k.Foreign == "" || c.Action != ledger.Revoke || c.Scope != ledger.ScopeCertificate || blocklists(c) {
 		return false
 	}
-	_, refusal := s.serviceKey(signers, k.Owner, ledger.RightActivate, now, reason.NotAuthorised)
+	_, refusal := r.serviceKey(signers, k.Owner, ledger.RightActivate, now, reason.NotAuthorised)
 	return refusal == nil && slices.Contains(certificateReasons, c.Reason)
 }

@@ -36,7 +36,7 @@ func (h *host) failed(err error) bool {
 
 // open reads the record of the contract and puts its parameters in the context.
 func (h *host) open() (*record.Contract, *reason.Error) {
-	rec, err := record.ReadContract(h.st.raw, h.context.Contract)
+	rec, err := record.ReadContract(h.st.records.raw, h.context.Contract)
 	if h.failed(err) || rec == nil {
 		return nil, reason.New(reason.UnknownContract, "%s", h.context.Contract)
 	}
@@ -47,7 +47,7 @@ func (h *host) open() (*record.Contract, *reason.Error) {
 // load compiles a deployed contract. Only a contract from genesis can fail to compile.
 func (h *host) load(rec *record.Contract, facts Facts) (contract.Contract, *reason.Error) {
 	code, err := facts.Contract(rec.Name, rec.Code, func() ([]byte, error) {
-		source, err := record.ReadSource(h.st.raw, rec.Parts)
+		source, err := record.ReadSource(h.st.records.raw, rec.Parts)
 		if err == nil && source == nil {
 			err = fmt.Errorf("%w: the source of contract %s is missing", record.ErrBadRecord, rec.Name)
 		}
@@ -81,7 +81,7 @@ func (h *host) Get(name, key string) []byte {
 	if value, ok := h.writes[key]; ok && name == h.context.Contract {
 		return value
 	}
-	v, err := h.st.value(name, key)
+	v, err := h.st.records.value(name, key)
 	if h.failed(err) || len(v.Value) == 0 {
 		return nil
 	}
@@ -124,15 +124,15 @@ func (h *host) Organisation(name string) *contract.Organisation {
 	if !h.Charge(contract.ReadWork) {
 		return nil
 	}
-	id, o := h.st.organisationNamed(name)
+	id, o := h.st.registry.organisationNamed(name)
 	if o == nil {
 		return nil
 	}
-	return &contract.Organisation{Name: name, Kinds: ledger.RoleNames(o.Roles), Active: h.st.active(id)}
+	return &contract.Organisation{Name: name, Kinds: ledger.RoleNames(o.Roles), Active: h.st.registry.active(id)}
 }
 
-func (s *State) organisationNamed(name string) (ledger.OrgID, *record.Org) {
-	for id, o := range s.registry.orgs {
+func (r *registry) organisationNamed(name string) (ledger.OrgID, *record.Org) {
+	for id, o := range r.orgs {
 		if o.Name == name { // names are unique, so the order of the map does not matter
 			return id, o
 		}
@@ -140,8 +140,8 @@ func (s *State) organisationNamed(name string) (ledger.OrgID, *record.Org) {
 	return ledger.OrgID{}, nil
 }
 
-func (s *State) organisationName(id ledger.OrgID) string {
-	if o := s.registry.orgs[id]; o != nil {
+func (r *registry) organisationName(id ledger.OrgID) string {
+	if o := r.orgs[id]; o != nil {
 		return o.Name
 	}
 	return ""
@@ -154,7 +154,7 @@ func (h *host) Device(id [32]byte) *contract.Device {
 	if d := h.imported(id, nil); d != nil {
 		return d
 	}
-	return h.st.device(id, h.identity(id), h.now())
+	return contractDevice(h.st.registry, id, h.identity(id), h.now())
 }
 
 // identity returns the record of a device's identity key, or nil. A key with many certificates costs more to read.
@@ -182,15 +182,15 @@ func hasCurrentCertificate(k *record.Key, now ledger.Millis) bool {
 	})
 }
 
-// device describes the device of a key record at a time. It returns nil for a nil record.
-func (s *State) device(id ledger.Hash, k *record.Key, now ledger.Millis) *contract.Device {
+// contractDevice describes the device of a key record at a time. It returns nil for a nil record.
+func contractDevice(r *registry, id ledger.Hash, k *record.Key, now ledger.Millis) *contract.Device {
 	if k == nil || k.Foreign != "" { // A contract would take the operator of a foreign device for its vendor.
 		return nil
 	}
-	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: s.organisationName(k.Owner), Holder: s.organisationName(k.Holder()),
+	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: r.organisationName(k.Owner), Holder: r.organisationName(k.Holder()),
 		Good: checkIdentityValid(k) == nil && hasCurrentCertificate(k, now) && !k.Retired && !k.Blocklisted && k.Successor == nil}
 	if k.Activation != nil && k.Activation.Status == ledger.Good {
-		d.User = s.organisationName(k.Activation.By)
+		d.User = r.organisationName(k.Activation.By)
 	}
 	return d
 }
@@ -208,7 +208,7 @@ func (h *host) Certificate(der []byte) *contract.Device {
 		d.Good = d.Good && cert.NotBefore <= h.context.Time.Unix()
 		return d
 	}
-	if _, err := h.st.get(record.KindUnprovenDER, hash[:], &id); h.failed(err) {
+	if _, err := h.st.records.get(record.KindUnprovenDER, hash[:], &id); h.failed(err) {
 		return nil
 	}
 	k := h.identity(id)
@@ -219,14 +219,14 @@ func (h *host) Certificate(der []byte) *contract.Device {
 	if i < 0 {
 		return nil
 	}
-	d, now := h.st.device(id, k, h.now()), h.context.Time.Unix()
+	d, now := contractDevice(h.st.registry, id, k, h.now()), h.context.Time.Unix()
 	d.Good = d.Good && k.Certificates[i].Status == ledger.Good && cert.NotBefore <= now && now <= cert.NotAfter
 	return d
 }
 
 func (h *host) Owns(organisation, kind, name string) bool {
 	r := h.st.registry
-	owner, o := h.st.organisationNamed(organisation)
+	owner, o := h.st.registry.organisationNamed(organisation)
 	if !h.Charge(contract.ReadWork) || o == nil || len(name) > 253 {
 		return false
 	}

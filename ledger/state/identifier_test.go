@@ -15,16 +15,16 @@ import (
 )
 
 // identifiedBy registers a CA of acme-cells with an identifier, or changes its registration.
-func (x *chain) identifiedBy(ca string, id ledger.Identifier) ledger.Verdict {
+func identifiedBy(x *chain, ca string, id ledger.Identifier) ledger.Verdict {
 	orgs, namespaces := x.ids()
 	a := x.registration(orgs["acme-cells"], x.caOf(ca, 1, nil), ca, namespaces["ACME-"], namespaces[dns])
 	a.Identifier = id
 	return x.one(caBody(a), adminOne, adminTwo)
 }
 
-// plug publishes a certificate for device/KEY. Every plug has the same serialNumber attribute. It returns the verdict and
+// publishPlug publishes a certificate for device/KEY. Every plug has the same serialNumber attribute. It returns the verdict and
 // the device serial in the effects.
-func (x *chain) plug(ca, key string, number int64, units ...string) (reason.Code, string) {
+func publishPlug(x *chain, ca, key string, number int64, units ...string) (reason.Code, string) {
 	der := x.caOf(ca, 1, nil)
 	v := x.one(byCA(x.issueBy(der, ca, key, dns, func(c *x509.Certificate) {
 		c.SerialNumber, c.Subject = big.NewInt(number), pkix.Name{SerialNumber: "ACME-Plug", OrganizationalUnit: units}
@@ -44,9 +44,9 @@ func TestIdentifierSeparatesDevices(t *testing.T) {
 		{Source: ledger.FromAttribute, Attribute: "OU", Prefix: "ACME-"}, {Source: ledger.FromAttribute, Attribute: "2.5.4.11", Prefix: "ACME-U"}} {
 		x := &operatorChain{chain: start(t, 4, plenty, nil)}
 		for _, ca := range []string{"first", "second"} { // Both CAs use the same serial numbers and attributes.
-			expect(t, x.identifiedBy(ca, id), reason.Accepted)
+			expect(t, identifiedBy(x.chain, ca, id), reason.Accepted)
 			for n := range int64(2) {
-				if code, serial := x.plug(ca, fmt.Sprint(ca, n), n+1, fmt.Sprint(n)); !code.OK() || !strings.HasPrefix(serial, id.Prefix) {
+				if code, serial := publishPlug(x.chain, ca, fmt.Sprint(ca, n), n+1, fmt.Sprint(n)); !code.OK() || !strings.HasPrefix(serial, id.Prefix) {
 					t.Errorf("%s, CA %s: %s, serial %q", id, ca, code, serial)
 				}
 			}
@@ -65,22 +65,22 @@ func TestIdentifierRefusals(t *testing.T) {
 		{Source: 4}:                                                       reason.BadBody,
 		{Prefix: "ACME-"}:                                                 reason.BadBody,
 	} {
-		expect(t, x.identifiedBy("ca", id), want)
+		expect(t, identifiedBy(x, "ca", id), want)
 	}
 	try := func(key string, number int64, want reason.Code, units ...string) {
 		t.Helper()
-		if code, _ := x.plug("ca", key, number, units...); code != want {
+		if code, _ := publishPlug(x, "ca", key, number, units...); code != want {
 			t.Errorf("%s with %q: %s, want %s", key, units, code, want)
 		}
 	}
-	expect(t, x.identifiedBy("ca", ledger.Identifier{}), reason.Accepted)
+	expect(t, identifiedBy(x, "ca", ledger.Identifier{}), reason.Accepted)
 	try("a", 1, reason.Accepted)
 	try("b", 2, reason.DeviceHasAnotherKey)
 
 	// A new identifier gives no other key the existing device, and does not rename that device.
 	unit := ledger.Identifier{Source: ledger.FromAttribute, Attribute: "OU"}
-	expect(t, x.identifiedBy("ca", unit), reason.Accepted)
-	expect(t, x.identifiedBy("ca", unit), reason.CARegistered)
+	expect(t, identifiedBy(x, "ca", unit), reason.Accepted)
+	expect(t, identifiedBy(x, "ca", unit), reason.CARegistered)
 	x.reload()
 	try("b", 2, reason.DeviceHasAnotherKey, "ACME-Plug")
 	try("a", 3, reason.KeyOfAnotherDevice, "ACME-1")
@@ -93,7 +93,7 @@ func TestIdentifierRefusals(t *testing.T) {
 
 func TestAndroidCertificatesShareSerialNumber(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	expect(t, x.identifiedBy("ca", ledger.Identifier{Source: ledger.FromKey, Prefix: "ACME-"}), reason.Accepted)
+	expect(t, identifiedBy(x, "ca", ledger.Identifier{Source: ledger.FromKey, Prefix: "ACME-"}), reason.Accepted)
 	ca := x.caOf("ca", 1, nil)
 	for _, phone := range []string{"a", "b"} {
 		expect(t, x.one(byCA(x.issueBy(ca, "ca", phone, dns, func(c *x509.Certificate) {

@@ -24,13 +24,13 @@ type crossing struct {
 }
 
 func (x *crossing) get(kind record.Kind, key []byte, v any) bool {
-	found, err := x.st.get(kind, key, v)
+	found, err := x.st.records.get(kind, key, v)
 	x.failure = cmp.Or(x.failure, err)
 	return found
 }
 
 func (x *crossing) put(kind record.Kind, key []byte, v any) {
-	x.writes = append(x.writes, func() { x.st.put(kind, key, v) })
+	x.writes = append(x.writes, func() { x.st.records.put(kind, key, v) })
 }
 
 // check checks an *Import or a *Relay, apart from its signers.
@@ -53,13 +53,13 @@ func validateCrossing(val *validator, op *operation, args any) (*outcome, error)
 	tx := op.tx
 	s, now := val.fold.st, val.header.Time
 	if a, ok := args.(*ledger.Import); ok {
-		if refusal := s.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised); refusal != nil {
+		if refusal := s.registry.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised); refusal != nil {
 			return refuse(refusal), nil
 		}
-		if a.Receipt != nil && !s.active(a.Organisation) {
+		if a.Receipt != nil && !s.registry.active(a.Organisation) {
 			return refuse(reason.New(reason.OrganisationState, "")), nil
 		}
-		if refused, err := s.checkAppointmentWork(a.Organisation, now); a.Receipt != nil && refused != nil || err != nil {
+		if refused, err := checkAppointmentWork(s.records, a.Organisation, now); a.Receipt != nil && refused != nil || err != nil {
 			return refused, err
 		}
 	}
@@ -256,14 +256,14 @@ func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
 	if h.st.channel.MainSet == nil {
 		return nil
 	}
-	if found, err := h.st.get(record.KindImported, key[:], &d); h.failed(err) || !found {
+	if found, err := h.st.records.get(record.KindImported, key[:], &d); h.failed(err) || !found {
 		return nil
 	}
 	h.Charge(contract.ReadWork * uint64(len(d.Certificates)))
-	good, err := d.Good(h.st.raw, h.now())
+	good, err := d.Good(h.st.records.raw, h.now())
 	if der != nil && good {
 		d.Certificates = slices.DeleteFunc(d.Certificates, func(c record.ImportedCertificate) bool { return c.DER != *der })
-		good, err = d.Good(h.st.raw, h.now())
+		good, err = d.Good(h.st.records.raw, h.now())
 	}
 	h.failed(err)
 	return &contract.Device{ID: d.Device, KeyID: key, Good: good}
@@ -272,8 +272,8 @@ func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
 // relayer returns the SPKI of the member's block key with the given id, if the transaction contains only relays. A node
 // has no other key with which it could sign a transaction, and a relay needs no authority. A missing (nil) body is
 // assumed to be a relay.
-func (s *State) relayer(tx *ledger.Parsed, id ledger.Hash) []byte {
-	m, _ := s.registry.newestSet().ByBlockKey(id)
+func relayer(r *registry, tx *ledger.Parsed, id ledger.Hash) []byte {
+	m, _ := r.newestSet().ByBlockKey(id)
 	if m == nil || len(tx.Bodies) > maxSelfSigned {
 		return nil
 	}

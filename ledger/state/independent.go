@@ -37,11 +37,11 @@ func affected(k *record.Key, c *ledger.StatusChange, by ledger.Authority, signer
 
 // adopts reports whether the holder's service key ends an independent activation whose identity is revoked. The key has
 // no other say over an activation's status.
-func (s *State) adopts(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
+func adopts(r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) bool {
 	if c.Scope != ledger.ScopeCustody || !k.Independent() {
 		return false
 	}
-	_, refused := s.serviceKey(signers, k.Activation.By, ledger.RightActivate, now, reason.NotAuthorised)
+	_, refused := r.serviceKey(signers, k.Activation.By, ledger.RightActivate, now, reason.NotAuthorised)
 	identity := checkIdentityValid(k)
 	return refused == nil && identity != nil && identity.Code == reason.NoValidCertificate
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-func (x *chain) independent(key string) *ledger.Activate {
+func independentActivation(x *chain, key string) *ledger.Activate {
 	c := x.attested(key)
 	c.Independent = true
 	return c
@@ -22,7 +22,7 @@ func (x *chain) independent(key string) *ledger.Activate {
 func startIndependent(t *testing.T) *operatorChain {
 	x := startOperators(t, nil)
 	x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, ledger.Superseded), one)
-	x.mustStep(x.independent("ACME-1"), "ACME-1", one)
+	x.mustStep(independentActivation(x.chain, "ACME-1"), "ACME-1", one)
 	x.mustIssue("ACME-1", "ACME-1")
 	return x
 }
@@ -105,7 +105,7 @@ func TestIndependentActivation(t *testing.T) {
 			}
 			x.wantResult(reason.NotAuthorised, x.onActivation("ACME-1", ledger.Suspend, onHold), serviceOne)
 			x.wantAccepted(adopt, serviceOne)
-			x.wantResult(reason.NoValidCertificate, x.body(x.independent("ACME-1"), "ACME-1"), one)
+			x.wantResult(reason.NoValidCertificate, x.body(independentActivation(x.chain, "ACME-1"), "ACME-1"), one)
 		}, "revoked", reason.NoValidCertificate},
 		{"a quorum suspends a revoked identity", func(x *operatorChain) {
 			revoke(x, acme)
@@ -148,7 +148,7 @@ func TestIndependentActivation(t *testing.T) {
 		{"an operator activates a device that it never bought", func(x *operatorChain) {
 			x.publish(x.c.Device("ACME-2", dns, 0))
 			for _, signers := range []string{one, serviceOne} {
-				x.wantResult(reason.NotTheHolder, x.body(x.independent("ACME-2"), "ACME-2"), signers)
+				x.wantResult(reason.NotTheHolder, x.body(independentActivation(x.chain, "ACME-2"), "ACME-2"), signers)
 			}
 		}, "good", reason.Accepted},
 	} {
@@ -169,7 +169,7 @@ func TestOwnerIsNotIndependent(t *testing.T) {
 		}
 	})
 	x.publish(x.c.Device("ACME-1", dns, 0))
-	x.mustStep(x.independent("ACME-1"), "ACME-1", acme)
+	x.mustStep(independentActivation(x, "ACME-1"), "ACME-1", acme)
 	if x.keyRecord("ACME-1").Independent() {
 		t.Error("the activation is independent")
 	}
@@ -180,7 +180,7 @@ func TestOwnerIsNotIndependent(t *testing.T) {
 func TestVendorCannotTakeIndependentKey(t *testing.T) {
 	x := startRivals(t)
 	x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, ledger.Superseded), one)
-	x.mustStep(x.independent("ACME-1"), "ACME-1", one)
+	x.mustStep(independentActivation(x.chain, "ACME-1"), "ACME-1", one)
 	x.mustIssue("ACME-1", "7")
 	x.unproven(victim(), "7")
 	x.mustIssue("ACME-1", "7")

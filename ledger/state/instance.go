@@ -50,7 +50,7 @@ func keepsName(bound *record.Instance, id uint64, cert *profile.Certificate) boo
 // Instance returns the binding of an instance id, or nil if the id is unbound.
 func (s *State) Instance(id profile.Instance) (*record.Instance, error) {
 	var r record.Instance
-	ok, err := s.get(record.KindInstance, id[:], &r)
+	ok, err := s.records.get(record.KindInstance, id[:], &r)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (f *applier) bind(l *ledger.OpEntry, p *ledger.Publish, cert *profile.Certi
 	case err != nil:
 		return err
 	case bound == nil:
-		f.st.put(record.KindInstance, id[:], record.Instance{Owner: *l.Effects.Owner, Name: name, LogIndex: at})
+		f.st.records.put(record.KindInstance, id[:], record.Instance{Owner: *l.Effects.Owner, Name: name, LogIndex: at})
 	case bound.Owner != *l.Effects.Owner || !keepsName(bound, p.Profile, cert):
 		return fmt.Errorf("%w: instance id %s is bound to another owner or name", ErrBadEntries, id)
 	}

@@ -18,17 +18,17 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
-	if index, found, err := record.FindOperatorCertificate(s.raw, ledger.Sum(cert.Raw)); err != nil {
+	if index, found, err := record.FindOperatorCertificate(s.records.raw, ledger.Sum(cert.Raw)); err != nil {
 		return nil, err
 	} else if found {
 		return &outcome{code: reason.AlreadyPublished, logIndex: index}, nil
 	}
-	v, refusal := s.issuer(pub, tx.Tx.Signers, val.header.Time)
+	v, refusal := s.registry.issuer(pub, tx.Tx.Signers, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
 	// The service key must belong to the CA's owner, so that nobody else can publish that CA's certificates.
-	service, refusal := s.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, val.header.Time, reason.NotTheIssuer)
+	service, refusal := s.registry.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, val.header.Time, reason.NotTheIssuer)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -46,11 +46,11 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	if refused, err := val.instance(v.ca.Owner, prof, cert); refused != nil || err != nil {
 		return refused, err
 	}
-	device, refusal, err := s.enrolled(a, cert, v.ca.Owner)
+	device, refusal, err := enrolled(s, a, cert, v.ca.Owner)
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if refusal, err := s.attestable(x.SPKI, v.ca.Owner, device); refusal != nil || err != nil {
+	if refusal, err := attestable(s, x.SPKI, v.ca.Owner, device); refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
 	if refused, err := val.checkKeyAndCertID(v.ca.Owner, nil, pub, x); refused != nil || err != nil {
@@ -81,7 +81,7 @@ func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
 // operator must hold the device and have a valid activation. Unless that is independent, the identity must be valid.
-func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*record.Key, *reason.Error, error) {
+func enrolled(s *State, a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*record.Key, *reason.Error, error) {
 	if a.Device == nil {
 		if cert.DeviceSerial != "" {
 			return nil, reason.New(reason.NotTheDevice, ""), nil
@@ -123,7 +123,7 @@ func (s *State) enrolled(a *ledger.Issue, cert *profile.Certificate, operator le
 
 // attestable refuses a key that is the identity of anything but the certificate's own device, which may be nil. An
 // unproven identity counts only if the operator or the device's owner published it.
-func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *record.Key) (*reason.Error, error) {
+func attestable(s *State, key ledger.Hash, operator ledger.OrgID, device *record.Key) (*reason.Error, error) {
 	if device != nil && device.KeyID == key {
 		return nil, nil // enrolled has checked it
 	}
@@ -147,7 +147,7 @@ func (s *State) attestable(key ledger.Hash, operator ledger.OrgID, device *recor
 
 // OperatorCertificate returns the operator certificate at a log index with bulk revocations applied, or nil.
 func (s *State) OperatorCertificate(index uint64) (*record.OperatorCertificate, error) {
-	return record.ReadOperatorCertificate(s.raw, index, func(target []byte) ([]record.BulkRevocation, error) {
+	return record.ReadOperatorCertificate(s.records.raw, index, func(target []byte) ([]record.BulkRevocation, error) {
 		return s.registry.bulkRevocations(target), nil
 	})
 }
@@ -169,7 +169,7 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 	if cert == nil || e.Owner == nil || e.ServiceKey == nil || (e.Device == nil) != (a.Device == nil) {
 		return fmt.Errorf("%w: the effects do not match the operator certificate", ErrBadEntries)
 	}
-	if err := f.checkEvidence(pub, e, ledger.PossessionAttested); err != nil {
+	if err := checkEvidence(f.st.registry, pub, e, ledger.PossessionAttested); err != nil {
 		return err
 	}
 	if err := f.bind(&op.OpEntry, pub, cert, at); err != nil {
@@ -186,17 +186,17 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 		}
 		runs = append(runs, replaced...)
 	}
-	if err := f.indexOperator(rec, cert, f.st.registry.issuerBits(pub, cert)); err != nil {
+	if err := indexOperator(f.st.records, rec, cert, f.st.registry.issuerBits(pub, cert)); err != nil {
 		return err
 	}
 	op.consequences = runs
-	return f.countIssued(rec)
+	return countIssued(f.st.records, rec)
 }
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
 // revoked. If there are none, it revokes the oldest and returns that run.
 func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record.OperatorCertificate) (runs []ledger.Run, err error) {
-	k, refusal, err := f.st.enrolled(a, cert, rec.Owner)
+	k, refusal, err := enrolled(f.st, a, cert, rec.Owner)
 	if refusal != nil || err != nil {
 		return nil, orBadEntries(refusal, err)
 	}
@@ -215,7 +215,7 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record
 			}
 		}
 		if len(live) >= ledger.MaxOperatorCertificates {
-			runs = []ledger.Run{f.setOperator(live[0], record.EntryStatus{Status: ledger.Revoked, Cause: rec.LogIndex, Since: rec.Since,
+			runs = []ledger.Run{f.st.records.setOperator(live[0], record.EntryStatus{Status: ledger.Revoked, Cause: rec.LogIndex, Since: rec.Since,
 				Reason: ledger.Superseded, Authority: ledger.ByLineKey})}
 			live = live[1:]
 		}
@@ -225,18 +225,18 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record
 		}
 	}
 	k.Issued = append(k.Issued, rec.LogIndex)
-	f.st.write(record.KindKey, a.Device[:], k.Encode())
+	f.st.records.write(record.KindKey, a.Device[:], k.Encode())
 	return runs, nil
 }
 
 // indexOperator writes the records of a new operator certificate. issuer is the CA's public key.
-func (f *applier) indexOperator(rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
-	if taken, err := f.st.certIDTaken(cert, issuer); err != nil {
+func indexOperator(l *layer, rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
+	if taken, err := l.certIDTaken(cert, issuer); err != nil {
 		return err
 	} else if taken {
 		return fmt.Errorf("%w: a CertID is published twice", ErrBadEntries)
 	}
-	key, err := f.st.unprovenKey(rec.Key)
+	key, err := l.unprovenKey(rec.Key)
 	if err != nil {
 		return err
 	}
@@ -245,26 +245,26 @@ func (f *applier) indexOperator(rec *record.OperatorCertificate, cert *profile.C
 	der, entry := ledger.Sum(cert.Raw), record.PublicationKey(rec.LogIndex)
 	pub := record.Publication{LogIndex: rec.LogIndex, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
 		Endorser: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert)}
-	f.st.write(record.KindPublication, entry, pub.Encode())
-	f.st.put(record.KindOperator, entry, rec)
-	f.st.write(record.KindOperatorDER, der[:], record.CertID{LogIndex: rec.LogIndex}.Encode())
-	f.st.put(record.KindUnprovenKey, rec.Key[:], key)
-	return f.certIDs(cert, issuer, rec.LogIndex)
+	l.write(record.KindPublication, entry, pub.Encode())
+	l.put(record.KindOperator, entry, rec)
+	l.write(record.KindOperatorDER, der[:], record.CertID{LogIndex: rec.LogIndex}.Encode())
+	l.put(record.KindUnprovenKey, rec.Key[:], key)
+	return l.certIDs(cert, issuer, rec.LogIndex)
 }
 
 // countIssued counts an operator certificate against the quotas. It also adds the entry to the runs of both the service
 // key and the CA, so that a bulk revocation of either finds it.
-func (f *applier) countIssued(rec *record.OperatorCertificate) error {
+func countIssued(l *layer, rec *record.OperatorCertificate) error {
 	for i, key := range [][]byte{rec.Owner[:], rec.Issuer[:], rec.CAKey[:]} {
-		u, err := f.st.usage(key, rec.Since.Day())
+		u, err := l.usage(key, rec.Since.Day())
 		if err != nil {
 			return err
 		}
 		u.Published, u.Total = u.Published+1, u.Total+1
 		if i > 0 {
-			f.recordEndorsement(key, &u, rec.LogIndex)
+			l.recordEndorsement(key, &u, rec.LogIndex)
 		}
-		f.st.setUsage(key, u)
+		l.setUsage(key, u)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 // currentDevice returns the record of the key that a lifecycle step names. The key must be the device's current key,
 // the device must not be retired, and the step must name the device's latest lifecycle event.
-func (s *State) currentDevice(step ledger.LifecycleStep) (*record.Key, *reason.Error, error) {
+func currentDevice(s *State, step ledger.LifecycleStep) (*record.Key, *reason.Error, error) {
 	target, previous := step.Follows()
 	k, err := s.Key(target)
 	switch {
@@ -36,7 +36,7 @@ func (s *State) currentDevice(step ledger.LifecycleStep) (*record.Key, *reason.E
 		return nil, reason.New(reason.BadBody, "the public key is not the target's"), nil
 	case k.Foreign != "": // Another key may have taken over the device's name.
 		var d record.Device
-		if _, err := s.get(record.KindDevice, k.Device[:], &d); err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
+		if _, err := s.records.get(record.KindDevice, k.Device[:], &d); err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
 			return nil, reason.New(reason.KeySuperseded, ""), err
 		}
 	}
@@ -55,40 +55,41 @@ func keyIn(step ledger.LifecycleStep) []byte {
 }
 
 // stepAuthority returns the authority with which the signers may take a lifecycle step, or the reason why they may not.
-func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis) (ledger.Authority, *reason.Error) {
-	holder, by := s.enoughAdmins(k.Holder(), signers), ledger.ByHolder
+// A suspended organisation may not transfer or retire devices, because its admin keys may have been stolen.
+func stepAuthority(r *registry, signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis) (ledger.Authority, *reason.Error) {
+	holder, by := r.enoughAdmins(k.Holder(), signers), ledger.ByHolder
 	if k.HolderID.IsZero() {
 		by = ledger.ByOwner
 	}
 	switch a := step.(type) {
 	case *ledger.Transfer:
-		switch taker := s.actsFor(signers, a.To, ledger.RightAccept, now, reason.RecipientNotSigned); {
-		case s.registry.orgs[a.To] == nil:
+		switch taker := r.actsFor(signers, a.To, ledger.RightAccept, now, reason.RecipientNotSigned); {
+		case r.orgs[a.To] == nil:
 			return 0, reason.New(reason.UnknownOrganisation, "%s", a.To)
 		case !holder:
 			return 0, reason.New(reason.NotTheHolder, "")
 		case taker != nil:
 			return 0, taker
-		case s.registry.orgs[a.To].State != ledger.OrgActive || !s.mayDispose(k.Holder()):
+		case r.orgs[a.To].State != ledger.OrgActive || !r.active(k.Holder()):
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		return by, nil
 	case *ledger.Activate:
 		if !holder {
-			return by, s.serviceActivates(signers, k, now)
+			return by, serviceActivates(r, signers, k, now)
 		}
 	case *ledger.Return:
-		if s.quorum(signers) {
+		if r.quorum(signers) {
 			return ledger.ByQuorum, nil
 		}
 	case *ledger.Retire:
-		if s.quorum(signers) {
+		if r.quorum(signers) {
 			return ledger.ByQuorum, nil
 		}
-		if holder && !s.enoughAdmins(k.Owner, signers) {
+		if holder && !r.enoughAdmins(k.Owner, signers) {
 			return 0, reason.New(reason.OwnerNotSigned, "")
 		}
-		if holder && !(s.mayDispose(k.Owner) && s.mayDispose(k.Holder())) {
+		if holder && !(r.active(k.Owner) && r.active(k.Holder())) {
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		by = ledger.ByOwner
@@ -102,7 +103,7 @@ func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifecycleStep, 
 			return ledger.ByOwner, nil
 		case slices.Contains(signers, k.KeyID) != (len(a.SPKI) > 0):
 			return 0, reason.New(reason.WrongSigners, "the old key must sign if and only if the rekey includes it")
-		case s.enoughAdmins(k.Owner, signers):
+		case r.enoughAdmins(k.Owner, signers):
 			return ledger.ByOwner, nil
 		case len(a.SPKI) > 0:
 			return ledger.BySelf, nil
@@ -114,12 +115,6 @@ func (s *State) stepAuthority(signers []ledger.Hash, step ledger.LifecycleStep, 
 		return 0, reason.New(reason.NotTheHolder, "")
 	}
 	return by, nil
-}
-
-// mayDispose reports whether an organisation may transfer and retire devices. A suspended one may not, because its
-// admin keys may have been stolen.
-func (s *State) mayDispose(org ledger.OrgID) bool {
-	return s.registry.orgs[org].State == ledger.OrgActive
 }
 
 // A stepResult is the state of a device after a lifecycle step.
@@ -144,7 +139,7 @@ func (p *stepResult) holder() *ledger.OrgID {
 // applyStep computes the result of a lifecycle step at log index at, or returns why the step is refused. It modifies k,
 // which becomes part of the result. Both validation and Fold use it. It checks neither the signers nor the new
 // certificate of a rekey.
-func (s *State) applyStep(step ledger.LifecycleStep, k *record.Key, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
+func applyStep(r *registry, step ledger.LifecycleStep, k *record.Key, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
 	if blockedByQuorum(k, step, by) {
 		return nil, reason.New(reason.HigherAuthority, "a quorum suspended the device's activation")
 	}
@@ -175,7 +170,7 @@ func (s *State) applyStep(step ledger.LifecycleStep, k *record.Key, by ledger.Au
 		p.endUse(k, ended)
 		k.HolderID = ledger.OrgID{}
 	case *ledger.Activate:
-		return p, s.activate(p, a, at, now)
+		return p, activate(r, p, a, at, now)
 	case *ledger.Retire:
 		p.revoke(k, ended)
 		p.endUse(k, ended)
@@ -222,10 +217,10 @@ func recordDenial(k *record.Key, step ledger.LifecycleStep) {
 
 // activate activates a device for its holder. The activation's log entry has its own status, which is changed in the
 // custody scope.
-func (s *State) activate(p *stepResult, a *ledger.Activate, at uint64, now ledger.Millis) *reason.Error {
+func activate(r *registry, p *stepResult, a *ledger.Activate, at uint64, now ledger.Millis) *reason.Error {
 	k := p.key
 	holder := k.Holder()
-	switch org := s.registry.orgs[holder]; {
+	switch org := r.orgs[holder]; {
 	case org == nil || org.Roles&ledger.RoleOperator == 0:
 		return reason.New(reason.NotAnOperator, "")
 	case org.State != ledger.OrgActive:
@@ -329,14 +324,14 @@ func applyLifecycleStep(f *applier, op *operation, step ledger.LifecycleStep) er
 	at := op.at
 	e := &op.Effects
 	bad := func(err error) error { return fmt.Errorf("%w: a %s: %w", ErrBadEntries, step.Op(), err) }
-	k, refusal, err := f.st.currentDevice(step)
+	k, refusal, err := currentDevice(f.st, step)
 	if err != nil {
 		return err
 	}
 	if refusal != nil {
 		return bad(refusal)
 	}
-	p, refusal := f.st.applyStep(step, k, e.Authority, at, e.Time)
+	p, refusal := applyStep(f.st.registry, step, k, e.Authority, at, e.Time)
 	switch {
 	case refusal != nil:
 		return bad(refusal)
@@ -354,9 +349,9 @@ func applyLifecycleStep(f *applier, op *operation, step ledger.LifecycleStep) er
 			return err
 		}
 	}
-	f.changed(p.runs, at)
-	f.st.write(record.KindKey, target[:], p.key.Encode())
-	f.st.put(record.KindLifecycle, record.LifecycleKey(k.Device, at), record.Lifecycle{Op: step.Op()})
+	f.st.records.changed(p.runs, at)
+	f.st.records.write(record.KindKey, target[:], p.key.Encode())
+	f.st.records.put(record.KindLifecycle, record.LifecycleKey(k.Device, at), record.Lifecycle{Op: step.Op()})
 	op.consequences, err = f.followDevice(step, e, at)
 	return err
 }
@@ -374,7 +369,7 @@ func (f *applier) rekey(l *ledger.OpEntry, a *ledger.Rekey, p *stepResult, x *Ex
 		return fmt.Errorf("%w: a rekey to a key that was published before", ErrBadEntries)
 	}
 	pub := ledger.PublicationOf(a)
-	if err := f.checkEvidence(pub, &l.Effects, rekeyPossession(a)); err != nil {
+	if err := checkEvidence(f.st.registry, pub, &l.Effects, rekeyPossession(a)); err != nil {
 		return err
 	}
 	if e := &l.Effects; e.Unproven != startsUnproven(nil, e) || a.Rework != nil && (e.Batch == nil || *e.Batch != a.Rework.Batch) {
@@ -385,15 +380,15 @@ func (f *applier) rekey(l *ledger.OpEntry, a *ledger.Rekey, p *stepResult, x *Ex
 	}
 	issuer := f.st.registry.issuerBits(pub, x.Certificate)
 	if a.CA != nil {
-		if taken, err := f.st.certIDTaken(x.Certificate, issuer); taken || err != nil {
+		if taken, err := f.st.records.certIDTaken(x.Certificate, issuer); taken || err != nil {
 			return errors.Join(fmt.Errorf("%w: a CertID is published twice", ErrBadEntries), err)
 		}
 	}
-	next, err := f.newKeyRecord(x.SPKI, &l.Effects)
+	next, err := f.st.records.newKeyRecord(x.SPKI, &l.Effects)
 	if err != nil {
 		return err
 	}
 	p.key.Successor, p.next.ID, p.next.KeyID = &next.ID, next.ID, next.KeyID
-	f.st.put(record.KindDevice, p.key.Device[:], record.Device{LogIndex: at})
-	return f.certify(p.next, &l.Effects, x, issuer, at)
+	f.st.records.put(record.KindDevice, p.key.Device[:], record.Device{LogIndex: at})
+	return f.st.records.certify(p.next, &l.Effects, x, issuer, at)
 }

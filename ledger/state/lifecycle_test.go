@@ -388,8 +388,8 @@ func TestLifecycleRefusals(t *testing.T) {
 			c.publish(c.c.Device("ACME-2", dns, 0))
 			expect(c.t, c.one(c.change("ACME-2", onKey(ledger.Revoke, 1)), strings.Fields(acme)...), reason.Accepted)
 		}, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-2") }, self, reason.KeyBlocklisted},
-		{"to a key of the consortium", nothing, func(c x) ledger.LifecycleStep { return c.toKey("acme-cells/admin-3") }, self, reason.KeyOfTheConsortium},
-		{"to a member's TLS key", nothing, func(c x) ledger.LifecycleStep { return c.toKey("ca-b/tls") }, self, reason.KeyOfTheConsortium},
+		{"to a key of the consortium", nothing, func(c x) ledger.LifecycleStep { return toKey(c, "acme-cells/admin-3") }, self, reason.KeyOfTheConsortium},
+		{"to a member's TLS key", nothing, func(c x) ledger.LifecycleStep { return toKey(c, "ca-b/tls") }, self, reason.KeyOfTheConsortium},
 		{"to another device's certificate", nothing, func(c x) ledger.LifecycleStep {
 			r := c.rekey("ACME-1", "ACME-1b")
 			r.Certificate = c.c.DeviceKey("ACME-2", dns, "device/ACME-1b", 0)

@@ -14,7 +14,7 @@ import (
 // expensive.
 func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleStep) (*outcome, error) {
 	s, tx, e := val.fold.st, op.tx, &op.Effects
-	k, refusal, err := s.currentDevice(step)
+	k, refusal, err := currentDevice(s, step)
 	if err != nil {
 		return nil, err
 	}
@@ -28,11 +28,11 @@ func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleS
 		}
 		e.Batch = &a.Rework.Batch
 	}
-	by, refusal := s.stepAuthority(tx.Tx.Signers, step, k, val.header.Time)
+	by, refusal := stepAuthority(s.registry, tx.Tx.Signers, step, k, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	p, refusal := s.applyStep(step, k, by, op.at, val.header.Time)
+	p, refusal := applyStep(s.registry, step, k, by, op.at, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -146,7 +146,7 @@ func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *E
 		}
 	}
 	org := r.orgs[owner]
-	if org == nil || !val.fold.st.enoughAdmins(owner, tx.Tx.Signers) {
+	if org == nil || !val.fold.st.registry.enoughAdmins(owner, tx.Tx.Signers) {
 		return nil, refuse(reason.New(reason.NotAPublisher, ""))
 	}
 	if org.State != ledger.OrgActive {

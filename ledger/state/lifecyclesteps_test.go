@@ -14,7 +14,7 @@ import (
 )
 
 // toKey returns a rekey of ACME-1 to any named key.
-func (x *chain) toKey(name string) *ledger.Rekey {
+func toKey(x *chain, name string) *ledger.Rekey {
 	r := x.rekey("ACME-1", "ACME-1b")
 	r.Certificate = x.c.DeviceKey("ACME-1", dns, name, 0)
 	s := x.c.Signer(name)

@@ -34,8 +34,8 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 // the same answers, but reads the store more often until [State.LoadFilter] has finished.
 func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 	s := Empty(store)
-	s.frontier, s.filter.partial = frontier, true
-	if ok, err := s.get(record.KindChannel, nil, &s.channel); err != nil || !ok {
+	s.frontier, s.records.filter.partial = frontier, true
+	if ok, err := s.records.get(record.KindChannel, nil, &s.channel); err != nil || !ok {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
 	if s.channel.Size != frontier.Size() {
@@ -55,7 +55,7 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 			}
 		}),
 		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
-		s.loadRules(store), s.loadCrashes(store), s.loadChunks(store))
+		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}
@@ -106,7 +106,7 @@ func (s *State) LoadFilter(ctx context.Context, store Loader) error {
 			stored.insert(rec.Key)
 		}
 	}
-	s.filter.stored.Store(stored)
+	s.records.filter.stored.Store(stored)
 	return nil
 }
 

@@ -17,7 +17,7 @@ import (
 
 // checkMemberSet checks that a proposed member set can follow the current one. It does not check that a quorum has
 // signed it. An error means that the store failed.
-func (s *State) checkMemberSet(c *ledger.MemberSetChange) (*ledger.MemberSet, *reason.Error, error) {
+func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *reason.Error, error) {
 	r := s.registry
 	if r.next != nil {
 		return nil, reason.New(reason.MemberSetNotNext, "this block already introduces member set %d", r.next.Number), nil
@@ -42,7 +42,7 @@ func (s *State) checkMemberSet(c *ledger.MemberSetChange) (*ledger.MemberSet, *r
 		if refusal := r.registered(&next.Members[i], old == nil); refusal != nil {
 			return nil, refusal, nil
 		}
-		if refusal, err := s.newMemberKeys(&next.Members[i], old); refusal != nil || err != nil {
+		if refusal, err := newMemberKeys(s, &next.Members[i], old); refusal != nil || err != nil {
 			return nil, refusal, err
 		}
 		if old != nil && !distinctKeyIDs(next, old, &next.Members[i]) {
@@ -62,7 +62,7 @@ func (r *registry) registered(m *ledger.Member, active bool) *reason.Error {
 }
 
 // newMemberKeys checks that a member's new keys parse and are not used for any other purpose.
-func (s *State) newMemberKeys(m, old *ledger.Member) (*reason.Error, error) {
+func newMemberKeys(s *State, m, old *ledger.Member) (*reason.Error, error) {
 	for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 		if old != nil && bytes.Equal(old.Keys[p], m.Keys[p]) {
 			continue
@@ -103,7 +103,7 @@ func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 // enactMemberSet schedules a member set for the next height. The signatures in the change and in the votes must together
 // be sufficient, except in the dry run of a new proposal. An error means that the store failed.
 func enactMemberSet(e *enactment, c *ledger.MemberSetChange) (*reason.Error, error) {
-	next, refusal, err := e.st.checkMemberSet(c)
+	next, refusal, err := checkMemberSet(e.st, c)
 	if refusal != nil || err != nil {
 		return refusal, err
 	}
@@ -220,9 +220,9 @@ func (f *applier) beginMembers() {
 	r := f.st.registry.clone()
 	f.st.registry = r
 	if len(r.sets) == 1 {
-		f.st.put(record.KindMemberSet, Uint64Key(r.sets[0].Number), r.sets[0].StoredMemberSet)
+		f.st.records.put(record.KindMemberSet, Uint64Key(r.sets[0].Number), r.sets[0].StoredMemberSet)
 	}
-	f.st.put(record.KindMemberSet, Uint64Key(next.Number), next.StoredMemberSet)
+	f.st.records.put(record.KindMemberSet, Uint64Key(next.Number), next.StoredMemberSet)
 	f.addGovernance(next)
 	r.next, r.announced = nil, nil
 	r.addMemberSet(next)

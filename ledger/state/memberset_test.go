@@ -62,8 +62,8 @@ func (x *chain) members() *ledger.MemberSet {
 	return m
 }
 
-// electors returns the number of the member set that makes the head final.
-func (x *chain) electors() uint64 {
+// electorsOf returns the number of the member set that makes the head final.
+func electorsOf(x *chain) uint64 {
 	x.t.Helper()
 	m, err := x.head.Electors()
 	if err != nil {
@@ -72,8 +72,8 @@ func (x *chain) electors() uint64 {
 	return m.Number
 }
 
-// announced returns the hash of the member set in the last epoch entry.
-func (x *chain) announced() ledger.Hash {
+// announcedSet returns the hash of the member set in the last epoch entry.
+func announcedSet(x *chain) ledger.Hash {
 	x.t.Helper()
 	e, err := ledger.ParseEntry(x.all[len(x.all)-1])
 	if err != nil {
@@ -109,16 +109,16 @@ func TestMemberSetChanges(t *testing.T) {
 		if code := x.setMembers(document, s.with, s.by...); code != reason.Accepted {
 			t.Fatalf("step %d: %s", i, code)
 		}
-		if x.members().Number != before+1 || x.electors() != before || x.announced() != ledger.Sum(document) {
-			t.Errorf("step %d: set %d announced, height %d is final by set %d", i, x.members().Number, x.head.Channel().Height, x.electors())
+		if x.members().Number != before+1 || electorsOf(x) != before || announcedSet(x) != ledger.Sum(document) {
+			t.Errorf("step %d: set %d announced, height %d is final by set %d", i, x.members().Number, x.head.Channel().Height, electorsOf(x))
 		}
 		x.reload()
-		if x.members().Number != before+1 || x.electors() != before {
-			t.Errorf("step %d, loaded: set %d, final by set %d", i, x.members().Number, x.electors())
+		if x.members().Number != before+1 || electorsOf(x) != before {
+			t.Errorf("step %d, loaded: set %d, final by set %d", i, x.members().Number, electorsOf(x))
 		}
 		x.publish(x.c.Device("ACME-"+string(rune('1'+i)), dns, 0))
-		if x.electors() != before+1 || x.announced() != ledger.Sum(document) {
-			t.Errorf("step %d, a height later: final by set %d", i, x.electors())
+		if electorsOf(x) != before+1 || announcedSet(x) != ledger.Sum(document) {
+			t.Errorf("step %d, a height later: final by set %d", i, electorsOf(x))
 		}
 	}
 	// The former member and the replaced key can no longer sign.

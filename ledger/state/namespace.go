@@ -82,7 +82,7 @@ func enactNamespaceChange(e *enactment, c *ledger.NamespaceChange) (*reason.Erro
 // putNamespace writes a namespace to the registry and the state.
 func (f *applier) putNamespace(id ledger.OrgID, rec *record.GrantedNamespace) {
 	f.st.registry.add(id, rec)
-	f.st.put(record.KindNamespace, id[:], rec)
+	f.st.records.put(record.KindNamespace, id[:], rec)
 }
 
 // add adds a namespace to the registry, and updates the index of names.

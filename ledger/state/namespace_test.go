@@ -32,7 +32,7 @@ func transfer(id, to ledger.OrgID) []byte {
 }
 
 // publishNamed publishes ACME-<n> or OTHER-<n> under a DNS name.
-func (x *chain) publishNamed(serial, name, line string) reason.Code {
+func publishNamed(x *chain, serial, name, line string) reason.Code {
 	x.t.Helper()
 	x.nonce++
 	return x.one(ledgertest.Publish(x.c.DeviceKey(serial, name, fmt.Sprint("device/", x.nonce), 0)), line).Code
@@ -111,19 +111,19 @@ func TestTransferAndEndNamespaceByVote(t *testing.T) {
 	if err != nil || k.Certificates[0].Status != ledger.Good || k.Certificates[0].Endorser != ledger.Sum(x.c.SPKI("acme-cells/line-9")) {
 		t.Errorf("the old entry is %+v (%v)", k, err)
 	}
-	if got := x.publishNamed("ACME-2", "b.group.example", "acme-cells/line-9"); got != reason.NameNotOwned {
+	if got := publishNamed(x, "ACME-2", "b.group.example", "acme-cells/line-9"); got != reason.NameNotOwned {
 		t.Errorf("the old owner: %s", got)
 	}
 	key := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, other, "other-cells/line-9", append(x.namespaces("other-cells"), group)...))
 	expect(t, x.one(key, "other-cells/admin-1"), reason.Accepted)
-	if got := x.publishNamed("OTHER-2", "b.group.example", "other-cells/line-9"); got != reason.Accepted {
+	if got := publishNamed(x, "OTHER-2", "b.group.example", "other-cells/line-9"); got != reason.Accepted {
 		t.Errorf("the new owner: %s", got)
 	}
 	// Ending a namespace frees the name, so the same proposal can grant it to another owner.
 	anew := x.proposal(11, end(group), newDNS(acme, "group.example"))
 	x.wantState(x.decide(anew), ledger.ProposalInForce)
 	x.reload()
-	if got := x.publishNamed("OTHER-3", "c.group.example", "other-cells/line-9"); got != reason.NameNotOwned {
+	if got := publishNamed(x, "OTHER-3", "c.group.example", "other-cells/line-9"); got != reason.NameNotOwned {
 		t.Errorf("after its end: %s", got)
 	}
 	gone := x.proposal(12, orgChange(x, "op-one", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgEnded) }))
@@ -145,7 +145,7 @@ func TestPublicNamesOfAPLMN(t *testing.T) {
 		name string
 		want reason.Code
 	}{{epdg, reason.Accepted}, {"epdg.epc.mnc016.mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"mcc234.pub.3gppnetwork.org", reason.NameNotOwned}, {"amf1.5gc.mnc015.mcc234.3gppnetwork.org", reason.Accepted}} {
-		if got := x.publishNamed(fmt.Sprintf("ACME-%d", i), c.name, "acme-cells/line-9"); got != c.want {
+		if got := publishNamed(x, fmt.Sprintf("ACME-%d", i), c.name, "acme-cells/line-9"); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -50,7 +50,7 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 
 // opening appends the log entry for an opening that CheckHeader has accepted.
 func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
-	f.st.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
+	f.st.records.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
 	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
 		next := ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()}
 		if set, _ := f.st.Members(); len(set.Members) == 1 { // CheckOpening has read the set.

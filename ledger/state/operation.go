@@ -100,7 +100,7 @@ func (f *applier) apply(op *operation) error {
 	if err := op.handler.apply(f, op, op.parsed.Args); err != nil {
 		return fmt.Errorf("applying log entry %d: %w", op.at, err)
 	}
-	f.changed(op.consequences, op.at)
+	f.st.records.changed(op.consequences, op.at)
 	// The handler has checked that each run names one entry that has a status.
 	for _, runs := range [...][]ledger.Run{op.Effects.Runs, op.consequences} {
 		for _, r := range runs {

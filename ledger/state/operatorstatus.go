@@ -65,12 +65,12 @@ func (f *applier) consequences(c *ledger.StatusChange, e *ledger.Effects, at uin
 }
 
 // setOperator gives an operator certificate a status, and returns the run for it.
-func (f *applier) setOperator(c *record.OperatorCertificate, to record.EntryStatus) ledger.Run {
+func (l *layer) setOperator(c *record.OperatorCertificate, to record.EntryStatus) ledger.Run {
 	if to.Status == ledger.Good {
 		to.Reason, to.Authority = 0, 0
 	}
 	c.EntryStatus = to
-	f.st.put(record.KindOperator, record.PublicationKey(c.LogIndex), c)
+	l.put(record.KindOperator, record.PublicationKey(c.LogIndex), c)
 	return ledger.Run{First: c.LogIndex, Count: 1, Status: to.Status}
 }
 
@@ -107,9 +107,9 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 		}
 		switch before, after := *cert, follow(cert, device, c.Action); {
 		case after != before.Status:
-			runs = append(runs, f.setOperator(cert, statusBy(after, c, e, at)))
+			runs = append(runs, f.st.records.setOperator(cert, statusBy(after, c, e, at)))
 		case *cert != before:
-			f.st.put(record.KindOperator, record.PublicationKey(index), cert)
+			f.st.records.put(record.KindOperator, record.PublicationKey(index), cert)
 		}
 	}
 	return runs, nil
@@ -147,7 +147,7 @@ func follow(c *record.OperatorCertificate, device ledger.Status, action ledger.A
 // operatorChange validates a status change that names an operator certificate, or the id of a key that has
 // only unproven uses. cert is nil in the second case.
 func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
-	s := val.fold.st
+	r := val.fold.st.registry
 	e.Profile = ledger.OperatorProfile
 	if cert != nil && cert.Key != c.Target {
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
@@ -161,7 +161,7 @@ func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChan
 	if cert == nil {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	by, refusal := s.operatorAuthority(signers, c, cert, val.header.Time)
+	by, refusal := operatorAuthority(r, signers, c, cert, val.header.Time)
 	if refusal == nil {
 		refusal = operatorStep(cert, c, by)
 	}
@@ -175,12 +175,12 @@ func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChan
 // operatorAuthority returns the highest authority with which the signers may change an operator certificate. A quorum
 // and the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it.
 // Once that service key has expired or is revoked, the operator's other service keys may too.
-func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
+func operatorAuthority(r *registry, signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
 	switch {
-	case s.quorum(signers):
+	case r.quorum(signers):
 		return ledger.ByQuorum, nil
-	case s.enoughAdmins(cert.Owner, signers):
-		if c.Action == ledger.Resume && s.registry.orgs[cert.Owner].State != ledger.OrgActive {
+	case r.enoughAdmins(cert.Owner, signers):
+		if c.Action == ledger.Resume && r.orgs[cert.Owner].State != ledger.OrgActive {
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		return ledger.ByOwner, nil
@@ -189,10 +189,10 @@ func (s *State) operatorAuthority(signers []ledger.Hash, c *ledger.StatusChange,
 	case slices.Contains(signers, cert.Key):
 		return ledger.BySelf, nil
 	}
-	if _, refusal := s.serviceKey(signers, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised); refusal != nil {
+	if _, refusal := r.serviceKey(signers, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised); refusal != nil {
 		return 0, refusal
 	}
-	_, gone := s.serviceKey([]ledger.Hash{cert.Issuer}, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised)
+	_, gone := r.serviceKey([]ledger.Hash{cert.Issuer}, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised)
 	if gone == nil && !slices.Contains(signers, cert.Issuer) {
 		return 0, reason.New(reason.NotAuthorised, "")
 	}
@@ -249,12 +249,12 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 	if c.Action == ledger.Suspend {
 		cert.SuspendedBy = e.Authority
 	}
-	return []ledger.Run{f.setOperator(cert, statusBy(c.Action.Status(), c, e, at))}, nil
+	return []ledger.Run{f.st.records.setOperator(cert, statusBy(c.Action.Status(), c, e, at))}, nil
 }
 
 // operatorTarget reports whether a status change is aimed at operator certificates, and returns the one that it names,
 // if any. k is the record that the change names, or nil if there is none.
-func (s *State) operatorTarget(c *ledger.StatusChange, k *record.Key) (cert *record.OperatorCertificate, ok bool, err error) {
+func operatorTarget(s *State, c *ledger.StatusChange, k *record.Key) (cert *record.OperatorCertificate, ok bool, err error) {
 	if c.LogIndex != nil {
 		if k != nil && slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
 			return nil, false, nil
@@ -265,6 +265,6 @@ func (s *State) operatorTarget(c *ledger.StatusChange, k *record.Key) (cert *rec
 	if k != nil || c.Scope != ledger.ScopeKey {
 		return nil, false, nil
 	}
-	u, err := s.unprovenKey(c.Target)
+	u, err := s.records.unprovenKey(c.Target)
 	return nil, len(u.Users) > 0, err
 }

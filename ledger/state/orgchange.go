@@ -151,20 +151,17 @@ func addedAdmins(o *record.Org, c *ledger.OrganisationChange) (out [][]byte) {
 }
 
 // checkOrganisationChange checks a change of an organisation against the current state.
-func (s *State) checkOrganisationChange(c *ledger.OrganisationChange) (*reason.Error, error) {
-	if refusal := s.registry.organisationChange(c, s.isMember); refusal != nil {
+func checkOrganisationChange(s *State, c *ledger.OrganisationChange) (*reason.Error, error) {
+	if refusal := s.registry.organisationChange(c, s.registry.isMember); refusal != nil {
 		return refusal, nil
 	}
 	return s.checkUnpublished(c.Organisation, addedAdmins(s.registry.orgs[c.Organisation], c)...)
 }
 
 // isMember reports whether an organisation is a member, or will be from the next height on.
-func (s *State) isMember(org ledger.OrgID) bool {
+func (r *registry) isMember(org ledger.OrgID) bool {
 	of := func(x ledger.Member) bool { return x.Org == org }
-	m, err := s.Members()
-	next := s.registry.next
-	return err == nil && slices.ContainsFunc(m.Members, of) ||
-		next != nil && slices.ContainsFunc(next.Members, of)
+	return slices.ContainsFunc(r.newestSet().Members, of) || r.next != nil && slices.ContainsFunc(r.next.Members, of)
 }
 
 // validateOrganisationChange validates an operation in which an organisation's admins change its admin keys.
@@ -176,14 +173,14 @@ func validateOrganisationChange(val *validator, op *operation, c *ledger.Organis
 		return refuse(reason.New(reason.ByVoteOnly, "")), nil
 	case o == nil:
 		return refuse(reason.New(reason.UnknownOrganisation, "")), nil
-	case !s.enoughAdmins(c.Organisation, op.tx.Tx.Signers):
+	case !s.registry.enoughAdmins(c.Organisation, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	case o.State == ledger.OrgSuspended: // its admin keys may have been stolen
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
-	refusal, err := s.checkOrganisationChange(c)
+	refusal, err := checkOrganisationChange(s, c)
 	if refusal == nil && err == nil {
-		refusal = s.checkKeyLimit(c.Organisation, len(addedAdmins(o, c)))
+		refusal = s.registry.checkKeyLimit(c.Organisation, len(addedAdmins(o, c)))
 	}
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
@@ -194,12 +191,12 @@ func validateOrganisationChange(val *validator, op *operation, c *ledger.Organis
 }
 
 // checkKeyLimit checks that an organisation may register the given number of additional keys.
-func (s *State) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
+func (r *registry) checkKeyLimit(org ledger.OrgID, more int) *reason.Error {
 	if more == 0 {
 		return nil
 	}
-	since := s.registry.lastAdminReset(org)
-	for _, k := range s.registry.keys {
+	since := r.lastAdminReset(org)
+	for _, k := range r.keys {
 		if k.Owner == org && k.Role != record.KeyRoleGovernance && max(k.LogIndex, k.Decision) >= since {
 			more++
 		}
@@ -235,7 +232,7 @@ func applyOrganisationChange(f *applier, op *operation, c *ledger.OrganisationCh
 	if c.Granted() || e.Owner == nil || *e.Owner != c.Organisation || e.Authority != ledger.ByOwner {
 		return fmt.Errorf("%w: the effects do not match the change of admin keys", ErrBadEntries)
 	}
-	if refusal, err := f.st.checkOrganisationChange(c); refusal != nil || err != nil {
+	if refusal, err := checkOrganisationChange(f.st, c); refusal != nil || err != nil {
 		return orBadEntries(refusal, err)
 	}
 	f.cloneRegistry()
@@ -251,7 +248,7 @@ func organisationChangeKind(s *State, c *ledger.OrganisationChange) kind {
 }
 
 func enactOrganisationChange(e *enactment, c *ledger.OrganisationChange) (*reason.Error, error) {
-	if refusal, err := e.st.checkOrganisationChange(c); refusal != nil || err != nil {
+	if refusal, err := checkOrganisationChange(e.st, c); refusal != nil || err != nil {
 		return refusal, err
 	}
 	e.changeOrganisation(c, e.by)
@@ -280,5 +277,5 @@ func (f *applier) changeOrganisation(c *ledger.OrganisationChange, by provenance
 
 func (f *applier) putOrganisation(id ledger.OrgID, rec *record.Org) {
 	f.st.registry.orgs[id] = rec
-	f.st.put(record.KindOrg, id[:], rec)
+	f.st.records.put(record.KindOrg, id[:], rec)
 }

@@ -21,11 +21,11 @@ func (r *registry) live() []uint64 {
 
 // voters returns the sorted numbers of the current members whose governance keys signed, and the member set. It reports
 // false if there is no signer or any other key signed.
-func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool) {
-	m, err := s.Members()
-	if err != nil {
+func (r *registry) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool) {
+	if len(r.sets) == 0 {
 		return nil, nil, false
 	}
+	m := r.newestSet().MemberSet
 	var out []uint64
 	for _, id := range signers {
 		i := slices.IndexFunc(m.Members, func(x ledger.Member) bool { return ledger.Sum(x.Keys[ledger.KeyGovernance]) == id })
@@ -41,7 +41,7 @@ func (s *State) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, bool
 // validatePropose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
 func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome, error) {
 	s, tx, at := val.fold.st, op.tx, op.at
-	by, refusal := s.authorOf(tx.Tx.Signers)
+	by, refusal := s.registry.authorOf(tx.Tx.Signers)
 	if len(by.members) > 1 || by.members == nil && !onlyInstalls(p) {
 		refusal = reason.New(reason.NotAMember, "")
 	}
@@ -80,7 +80,7 @@ func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome
 		refusal, err = compile(p, val.facts)
 	}
 	if refusal == nil && err == nil {
-		refusal, err = s.compileContracts(p, val.facts)
+		refusal, err = compileContracts(s.records, p, val.facts)
 	}
 	if refusal != nil {
 		return refuse(refusal), err
@@ -119,11 +119,11 @@ func (r *registry) mayPropose(by author) bool {
 // validateVote validates a vote.
 func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
-	by, m, ok := s.voters(op.tx.Tx.Signers)
+	by, m, ok := s.registry.voters(op.tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
-	p, refused, err := s.openProposal(v.Proposal)
+	p, refused, err := openProposal(s, v.Proposal)
 	if refused != nil || err != nil {
 		return refused, err
 	}
@@ -153,11 +153,11 @@ func choiceOf(p *record.Proposal, member uint64) ledger.Choice {
 }
 
 // openProposal returns the open proposal at a log index, or the reason why there is none.
-func (s *State) openProposal(index uint64) (*record.Proposal, *outcome, error) {
+func openProposal(s *State, index uint64) (*record.Proposal, *outcome, error) {
 	if p := s.registry.proposals[index]; p != nil && p.State == ledger.ProposalOpen {
 		return p, nil, nil
 	}
-	refusal, err := s.notOpen(index)
+	refusal, err := notOpen(s.records, index)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -165,9 +165,9 @@ func (s *State) openProposal(index uint64) (*record.Proposal, *outcome, error) {
 }
 
 // notOpen returns the reason why there is no open proposal at a log index.
-func (s *State) notOpen(index uint64) (*reason.Error, error) {
+func notOpen(l *layer, index uint64) (*reason.Error, error) {
 	var p record.Proposal
-	ok, err := s.get(record.KindProposal, Uint64Key(index), &p)
+	ok, err := l.get(record.KindProposal, Uint64Key(index), &p)
 	switch {
 	case err != nil:
 		return nil, err
@@ -182,13 +182,13 @@ func (s *State) notOpen(index uint64) (*reason.Error, error) {
 // validateWithdraw validates the withdrawal of an open or waiting proposal by its proposer.
 func validateWithdraw(val *validator, op *operation, w *ledger.Withdraw) (*outcome, error) {
 	s := val.fold.st
-	by, refusal := s.authorOf(op.tx.Tx.Signers)
+	by, refusal := s.registry.authorOf(op.tx.Tx.Signers)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
 	p := s.registry.proposals[w.Proposal]
 	if p == nil {
-		_, refused, err := s.openProposal(w.Proposal)
+		_, refused, err := openProposal(s, w.Proposal)
 		return refused, err
 	}
 	if !by.made(p) {
@@ -200,7 +200,7 @@ func validateWithdraw(val *validator, op *operation, w *ledger.Withdraw) (*outco
 
 // recordedAuthor returns the author of the current transaction, and checks that an operation's effects name it.
 func recordedAuthor(f *applier, op *operation) (author, error) {
-	by, refusal := f.st.authorOf(f.tx.Tx.Signers)
+	by, refusal := f.st.registry.authorOf(f.tx.Tx.Signers)
 	if refusal != nil || !by.recorded(&op.Effects) {
 		return by, fmt.Errorf("%w: the signers are not the members that the effects name", ErrBadEntries)
 	}
@@ -331,5 +331,5 @@ func (f *applier) putProposal(index uint64, rec *record.Proposal) {
 	if rec.State.Live() {
 		f.st.registry.proposals[index] = rec
 	}
-	f.st.put(record.KindProposal, Uint64Key(index), rec)
+	f.st.records.put(record.KindProposal, Uint64Key(index), rec)
 }

@@ -54,7 +54,7 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 			return refuse(refusal), nil
 		}
 	}
-	if (known == nil || known.Unproven()) && v.ca == nil && s.ambiguousOwner(owner, cert) {
+	if (known == nil || known.Unproven()) && v.ca == nil && s.registry.ambiguousOwner(owner, cert) {
 		return refuse(reason.New(reason.SerialNotOwned, "%q also lies in another organisation's serial namespace", cert.DeviceSerial)), nil
 	}
 	if refused, err := val.instance(owner, prof, cert); refused != nil || err != nil {
@@ -113,7 +113,7 @@ func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publ
 		refused = refuse(reason.New(reason.LineKeyNotActive, ""))
 	case org == nil || org.State != ledger.OrgActive:
 		refused = refuse(reason.New(reason.OrganisationState, ""))
-	case val.fold.st.needsCountersignature(line) && admins < org.AdminM:
+	case val.fold.st.registry.needsCountersignature(line) && admins < org.AdminM:
 		refused = refuse(reason.New(reason.Countersignature, ""))
 	case !slices.Contains(line.Line.Profiles, p.Profile) || !slices.Contains(org.Profiles, p.Profile):
 		refused = refuse(reason.New(reason.ProfileNotGranted, "%d", p.Profile))
@@ -176,7 +176,7 @@ func alreadyPublished(k *record.Key, cert *profile.Certificate, owner ledger.Org
 func (val *validator) unique(k *record.Key, device ledger.Hash) (*outcome, error) {
 	if k == nil {
 		var d record.Device
-		taken, err := val.fold.st.get(record.KindDevice, device[:], &d)
+		taken, err := val.fold.st.records.get(record.KindDevice, device[:], &d)
 		if err != nil || !taken {
 			return nil, err
 		}
@@ -207,7 +207,7 @@ func (val *validator) unique(k *record.Key, device ledger.Hash) (*outcome, error
 
 // otherKey returns the refusal for publishing a new key for a device that already has one.
 func (val *validator) otherKey(published uint64) (*outcome, error) {
-	p, err := record.ReadPublication(val.fold.st.raw, published)
+	p, err := record.ReadPublication(val.fold.st.records.raw, published)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *record.Key, p
 	if val.fold.st.registry.reserves(x.SPKI, owner) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
 	}
-	elsewhere, err := val.fold.st.unprovenKey(x.SPKI)
+	elsewhere, err := val.fold.st.records.unprovenKey(x.SPKI)
 	switch {
 	case err != nil:
 		return nil, err
@@ -239,7 +239,7 @@ func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *record.Key, p
 	case known == nil && len(elsewhere.Users) == 0 && p.CA == nil:
 		return nil, nil
 	}
-	taken, err := val.fold.st.certIDTaken(x.Certificate, val.fold.st.registry.issuerBits(p, x.Certificate))
+	taken, err := val.fold.st.records.certIDTaken(x.Certificate, val.fold.st.registry.issuerBits(p, x.Certificate))
 	if err != nil || !taken {
 		return nil, err
 	}
@@ -249,7 +249,7 @@ func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *record.Key, p
 // quota checks the daily and total quotas of the line key, if id is not nil, and then those of its organisation.
 func (val *validator) quota(id *ledger.Hash, line *record.RegisteredKey, org *record.Org) (*outcome, error) {
 	check := func(key []byte, day, total uint64) (*outcome, error) {
-		u, err := val.fold.st.usage(key, val.header.Time.Day())
+		u, err := val.fold.st.records.usage(key, val.header.Time.Day())
 		switch {
 		case err != nil:
 			return nil, err
@@ -268,56 +268,6 @@ func (val *validator) quota(id *ledger.Hash, line *record.RegisteredKey, org *re
 	return check(line.Owner[:], org.QuotaDay, org.QuotaTotal)
 }
 
-// usage returns a usage record, with its daily counts reset if it is from another day.
-func (s *State) usage(key []byte, day uint32) (record.Usage, error) {
-	u, ok := s.pendingUsage(key)
-	if !ok {
-		var err error
-		if u, err = s.storedUsage(key); err != nil {
-			return u, err
-		}
-	}
-	if u.Day != day {
-		u.Day, u.Published, u.Suspended, u.Work = day, 0, 0, 0
-	}
-	return u, nil
-}
-
-// storedUsage returns a usage record as it was before the current block.
-func (s *State) storedUsage(key []byte) (u record.Usage, err error) {
-	_, err = s.get(record.KindUsage, key, &u)
-	return u, err
-}
-
-// pendingUsage returns a usage record if the current block, or a fork within it, has changed it.
-func (s *State) pendingUsage(key []byte) (record.Usage, bool) {
-	for l := s; l != nil && l.counts != nil; l = l.parent {
-		if u := l.counts[string(key)]; u != nil {
-			return *u, true
-		}
-	}
-	return record.Usage{}, false
-}
-
-// setUsage buffers a usage record until the block ends. Every publication changes two of them, so each is encoded only
-// once per block.
-func (s *State) setUsage(key []byte, u record.Usage) {
-	own := s.counts[string(key)]
-	if own == nil {
-		own = new(record.Usage)
-		s.counts[string(key)] = own
-	}
-	*own = u
-}
-
-// writeCounts writes the buffered usage records at the end of a block.
-func (s *State) writeCounts() {
-	for key, u := range s.counts {
-		s.put(record.KindUsage, []byte(key), *u)
-	}
-	s.counts = nil
-}
-
 func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 	x, at := op.parsed, op.at
 	e, cert := &op.Effects, x.Certificate
@@ -330,7 +280,7 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
 		return fmt.Errorf("%w: a publication must set only its own status, to good", ErrBadEntries)
 	}
-	if err := f.checkEvidence(p, e, ledger.PossessionRequest, unprovenPossession(p.Attested)); err != nil {
+	if err := checkEvidence(f.st.registry, p, e, ledger.PossessionRequest, unprovenPossession(p.Attested)); err != nil {
 		return err
 	}
 	if err := f.bind(&op.OpEntry, p, cert, at); err != nil {
@@ -345,7 +295,7 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 		return fmt.Errorf("%w: the publication names the wrong kind of key record", ErrBadEntries)
 	}
 	if k != nil || p.CA != nil {
-		taken, err := f.st.certIDTaken(cert, issuer)
+		taken, err := f.st.records.certIDTaken(cert, issuer)
 		if err != nil {
 			return err
 		}
@@ -354,10 +304,10 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 		}
 	}
 	if k == nil {
-		if k, err = f.newKeyRecord(x.SPKI, e); err != nil {
+		if k, err = f.st.records.newKeyRecord(x.SPKI, e); err != nil {
 			return err
 		}
-		f.st.write(record.KindDevice, e.Device[:], record.Device{LogIndex: at}.Encode())
+		f.st.records.write(record.KindDevice, e.Device[:], record.Device{LogIndex: at}.Encode())
 	}
 	switch {
 	case k.Owner != *e.Owner || k.Device != *e.Device || len(k.Certificates) >= record.MaxCertificatesPerKey:
@@ -367,12 +317,12 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 	case !sameOrg(e.HolderID, k.HolderID):
 		return fmt.Errorf("%w: the publication names the wrong holder", ErrBadEntries)
 	}
-	return f.certify(k, e, x, issuer, at)
+	return f.st.records.certify(k, e, x, issuer, at)
 }
 
 // certify adds the certificate published at a log index to its key's record, indexes it, and counts it against the
 // quotas. issuer is the issuer's public key.
-func (f *applier) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
+func (l *layer) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
 	info := record.CertificateInfo{LogIndex: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
 		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
@@ -381,39 +331,23 @@ func (f *applier) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer 
 		info.Endorser, counted = *e.Endorser, [][]byte{e.Endorser[:], e.Owner[:]}
 	}
 	k.Certificates = append(k.Certificates, info)
-	f.st.write(record.KindKey, k.ID[:], k.Encode())
+	l.write(record.KindKey, k.ID[:], k.Encode())
 	if k.Unproven() {
-		f.st.put(record.KindUnprovenDER, info.DER[:], k.ID)
+		l.put(record.KindUnprovenDER, info.DER[:], k.ID)
 	}
 	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: *e.Owner, Device: *e.Device, TBS: info.TBS, DER: info.DER,
 		Endorser: info.Endorser, Published: e.Time, NotAfter: info.NotAfter}
 	if e.Batch != nil {
 		rec.Batch = e.Batch[:]
-		if err := f.addToBatch(e, at); err != nil {
+		if err := l.addToBatch(e, at); err != nil {
 			return err
 		}
 	}
-	f.st.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
-	if err := f.certIDs(cert, issuer, at); err != nil {
+	l.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
+	if err := l.certIDs(cert, issuer, at); err != nil {
 		return err
 	}
-	return f.count(counted, e.Time, at)
-}
-
-// count counts the publication at a log index against the quotas of keys or organisations. The first is its endorser.
-func (f *applier) count(counted [][]byte, now ledger.Millis, at uint64) error {
-	for i, key := range counted {
-		u, err := f.st.usage(key, now.Day())
-		if err != nil {
-			return err
-		}
-		u.Published, u.Total = u.Published+1, u.Total+1
-		if i == 0 {
-			f.recordEndorsement(key, &u, at)
-		}
-		f.st.setUsage(key, u)
-	}
-	return nil
+	return l.count(counted, e.Time, at)
 }
 
 // sameOrg reports whether an organisation in effects equals one in a record. A nil e and a zero r both mean none.
@@ -426,22 +360,22 @@ func sameOrg(e *ledger.OrgID, r ledger.OrgID) bool {
 
 // certIDs indexes a certificate under its OCSP CertIDs (RFC 6960 section 4.1.1). A self-issued certificate is its own
 // issuer.
-func (f *applier) certIDs(cert *profile.Certificate, issuer []byte, at uint64) error {
+func (l *layer) certIDs(cert *profile.Certificate, issuer []byte, at uint64) error {
 	if cert.SharesSerialNumber() {
 		return nil // OCSP must not answer for one device with the status of another.
 	}
-	records, err := record.NewCertIDs(f.st.raw, cert.Issuer, issuer, cert.Serial, at)
+	records, err := record.NewCertIDs(l.raw, cert.Issuer, issuer, cert.Serial, at)
 	for _, r := range records {
-		f.st.write(record.KindCertID, r.Key, r.Value)
+		l.write(record.KindCertID, r.Key, r.Value)
 	}
 	return err
 }
 
 // certIDTaken reports whether a certificate's CertID is in use. It checks one hash algorithm, because the others would
 // give the same answer.
-func (s *State) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
+func (l *layer) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
 	const sha256ID = 2
 	name, key := ledger.Sum(cert.Issuer), ledger.Sum(issuer)
-	_, taken, err := record.FindCertID(s.raw, sha256ID, name[:], key[:], cert.Serial)
+	_, taken, err := record.FindCertID(l.raw, sha256ID, name[:], key[:], cert.Serial)
 	return taken, err
 }

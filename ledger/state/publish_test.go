@@ -180,7 +180,7 @@ func withBadSignature(der []byte) []byte {
 
 // fill gives ACME-1 n certificates.
 func fill(x *chain, n int) {
-	x.edit(x.c.SPKI("device/ACME-1"), func(k *record.Key) {
+	editKeyRecord(x, x.c.SPKI("device/ACME-1"), func(k *record.Key) {
 		for len(k.Certificates) < n {
 			k.Certificates = append(k.Certificates, k.Certificates[0])
 		}
@@ -368,7 +368,7 @@ func TestStatusRefusals(t *testing.T) {
 	step("again", x.change("ACME-1", on(one, ledger.Suspend, 6)), line, reason.AlreadySuspended)
 	step("a higher authority takes it over", x.change("ACME-1", since(on(one, ledger.Suspend, 6), by)), owner, reason.Accepted)
 	step("the higher authority again", x.change("ACME-1", on(one, ledger.Suspend, 6)), owner, reason.AlreadySuspended)
-	x.edit(x.c.SPKI("device/ACME-1"), func(k *record.Key) { k.Certificates[0].Authority = ledger.ByQuorum })
+	editKeyRecord(x, x.c.SPKI("device/ACME-1"), func(k *record.Key) { k.Certificates[0].Authority = ledger.ByQuorum })
 	step("suspended by the quorum", x.change("ACME-1", on(one, ledger.Resume, 8)), owner, reason.HigherAuthority)
 	step("revoke what the quorum suspended", x.change("ACME-1", on(one, ledger.Revoke, 4)), owner, reason.HigherAuthority)
 	step("revoked by the quorum", x.change("ACME-1", on(one, ledger.Revoke, 4)), []string{govA}, reason.Accepted)

@@ -18,7 +18,8 @@ type Scanner interface {
 // On returns a copy of a final state that reads from a snapshot of its store. The copy shares nothing mutable with s,
 // so another goroutine can run dry runs and queries on it.
 func (s *State) On(snapshot Store) *State {
-	return &State{store: snapshot, registry: s.registry, chunks: s.chunks, frontier: s.frontier, channel: s.channel}
+	return &State{records: &layer{store: snapshot}, registry: s.registry,
+		chunks: s.chunks, frontier: s.frontier, channel: s.channel}
 }
 
 // Frozen is a copy of a state that need not be final. It is safe for concurrent use.
@@ -27,17 +28,14 @@ type Frozen struct{ top *State }
 // Freeze returns a copy of s that stays the same when s or its parents are detached. It copies no records.
 func (s *State) Freeze() Frozen {
 	top := s.On(nil)
-	top.writes = s.writes
-	for l, to := s.parent, top; l != nil; l, to = l.parent, to.parent {
-		to.parent = &State{writes: l.writes}
-	}
+	top.records = s.records.freeze()
 	return Frozen{top}
 }
 
 // On returns the frozen state for use by one goroutine. The snapshot must show the store as it was at Freeze.
 func (f Frozen) On(snapshot Store) *State {
 	s := f.top.On(snapshot)
-	s.parent = f.top
+	s.records.parent = f.top.records
 	return s
 }
 

@@ -47,13 +47,13 @@ func enactOrganisation(e *enactment, o *ledger.Organisation) (*reason.Error, err
 // cannot exceed the organisation's own privileges.
 func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
-	if !s.enoughAdmins(l.Owner, op.tx.Tx.Signers) {
+	if !s.registry.enoughAdmins(l.Owner, op.tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
 	if refusal := s.registry.lineKey(l); refusal != nil {
 		return refuse(refusal), nil
 	}
-	if refusal := s.checkKeyLimit(l.Owner, 1); refusal != nil {
+	if refusal := s.registry.checkKeyLimit(l.Owner, 1); refusal != nil {
 		return refuse(refusal), nil
 	}
 	if refusal, err := s.checkUnpublished(l.Owner, l.SPKI); err != nil {
@@ -69,7 +69,7 @@ func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome
 func applyLineKey(f *applier, op *operation, l *ledger.LineKey) error {
 	f.cloneRegistry()
 	f.addKey(&record.RegisteredKey{Role: record.KeyRoleLine, Owner: l.Owner, SPKI: l.SPKI, Line: l, LogIndex: op.at})
-	f.addInitialRights(l)
+	addInitialRights(f.st.records, l)
 	return nil
 }
 
@@ -106,5 +106,5 @@ func (f *applier) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by pr
 func (f *applier) addKey(k *record.RegisteredKey) {
 	id := ledger.Sum(k.SPKI)
 	f.st.registry.keys[id] = k
-	f.st.put(record.KindRegistry, id[:], k)
+	f.st.records.put(record.KindRegistry, id[:], k)
 }

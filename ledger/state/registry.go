@@ -183,11 +183,11 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 // ambiguousOwner reports whether another organisation could also publish a self-issued certificate. DNS names and
 // hardware types have one owner each, but several organisations may own a serial prefix. The first of them to see the
 // certificate, such as the leader, could take its key permanently.
-func (s *State) ambiguousOwner(owner ledger.OrgID, cert *profile.Certificate) bool {
+func (r *registry) ambiguousOwner(owner ledger.OrgID, cert *profile.Certificate) bool {
 	if _, typed := cert.HardwareType(); typed || len(cert.DNSNames) > 0 {
 		return false
 	}
-	return s.registry.anySerialOwner(cert.DeviceSerial, func(other ledger.OrgID) bool { return other != owner })
+	return r.anySerialOwner(cert.DeviceSerial, func(other ledger.OrgID) bool { return other != owner })
 }
 
 // plmnDomains returns the DNS domains of a PLMN, which is six digits: the MCC and the padded MNC. Its operator owns the

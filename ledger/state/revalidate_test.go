@@ -12,7 +12,7 @@ import (
 )
 
 // executeWithFalseFacts executes a block with false facts, and revalidates its entries with the true ones.
-func (x *chain) executeWithFalseFacts(b *ledger.Block, blind state.Facts, bodies state.Bodies) *state.Revalidation {
+func executeWithFalseFacts(x *chain, b *ledger.Block, blind state.Facts, bodies state.Bodies) *state.Revalidation {
 	x.t.Helper()
 	e, err := state.Execute(x.head, b, blind)
 	if err != nil {
@@ -57,21 +57,21 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 	first := x.head.Size()
 
 	t.Run("honest", func(t *testing.T) {
-		j := x.executeWithFalseFacts(x.next(publish("ACME-2", dns)), facts, nil)
+		j := executeWithFalseFacts(x, x.next(publish("ACME-2", dns)), facts, nil)
 		if len(j.Differs) > 0 || j.Operations != 1 || j.Transactions != 1 {
 			t.Errorf("%+v", j)
 		}
 	})
 	t.Run("another owner's names", func(t *testing.T) {
 		falseFacts := blind(func(b *ledgertest.Blind) { b.See = ledgertest.AsIfNamed("acme-2." + dns) })
-		oneDifference(t, x.executeWithFalseFacts(x.next(publish("ACME-2", "other-cells.example")), falseFacts, nil),
+		oneDifference(t, executeWithFalseFacts(x, x.next(publish("ACME-2", "other-cells.example")), falseFacts, nil),
 			state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.NameNotOwned})
 	})
 	t.Run("a member's rule", func(t *testing.T) {
 		falseFacts := blind(func(b *ledgertest.Blind) {
 			b.Rules = func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{} }
 		})
-		oneDifference(t, x.executeWithFalseFacts(x.next(publish("ACME-1", dns)), falseFacts, nil),
+		oneDifference(t, executeWithFalseFacts(x, x.next(publish("ACME-1", dns)), falseFacts, nil),
 			state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused})
 	})
 	t.Run("a signature of the transaction", func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		}
 		s.Raw[len(s.Raw)-1] ^= 1 // the end of its signature
 		falseFacts := blind(func(b *ledgertest.Blind) { b.Signed = true })
-		oneDifference(t, x.executeWithFalseFacts(x.next((&ledger.Submission{Envelope: s.Raw, Bodies: s.Bodies}).Encode()), falseFacts, nil),
+		oneDifference(t, executeWithFalseFacts(x, x.next((&ledger.Submission{Envelope: s.Raw, Bodies: s.Bodies}).Encode()), falseFacts, nil),
 			state.Difference{Code: reason.AgainstRules, LogIndex: first, Ruled: reason.BadSignature})
 	})
 	t.Run("an unjustified refusal", func(t *testing.T) {
@@ -90,16 +90,16 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		falseFacts := blind(func(b *ledgertest.Blind) {
 			b.Rules = func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{Code: reason.RuleRefused} }
 		})
-		oneDifference(t, x.executeWithFalseFacts(b, falseFacts, known(b, true)),
+		oneDifference(t, executeWithFalseFacts(x, b, falseFacts, known(b, true)),
 			state.Difference{Code: reason.RefusedAgainstRules, LogIndex: first, Op: ledger.OpPublish, Logged: reason.RuleRefused})
-		if j := x.executeWithFalseFacts(b, falseFacts, nil); len(j.Differs) != 0 || j.Taken[reason.RuleRefused] != 1 || j.Refusals != 0 {
+		if j := executeWithFalseFacts(x, b, falseFacts, nil); len(j.Differs) != 0 || j.Taken[reason.RuleRefused] != 1 || j.Refusals != 0 {
 			t.Errorf("without its body, which is not on the log: %+v", j)
 		}
 	})
 	t.Run("other effects", func(t *testing.T) {
 		// The colluding members saw the name as part of the serial's namespace.
 		falseFacts := blind(func(b *ledgertest.Blind) { b.See = ledgertest.AsIfNamed() })
-		j := x.executeWithFalseFacts(x.next(publish("ACME-2", dns)), falseFacts, nil)
+		j := executeWithFalseFacts(x, x.next(publish("ACME-2", dns)), falseFacts, nil)
 		if len(j.Differs) != 1 || j.Differs[0].Code != reason.OtherEffects && j.Differs[0].Code != reason.AgainstRules {
 			t.Errorf("%+v", j.Differs)
 		}
@@ -108,7 +108,7 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		b := x.next(publish("ACME-2", dns))
 		b.Signed.Signature = append([]byte{}, b.Signed.Signature...)
 		b.Signed.Signature[0] ^= 1
-		oneDifference(t, x.executeWithFalseFacts(b, facts, nil), state.Difference{Code: reason.HeaderUnsigned, LogIndex: first + 2})
+		oneDifference(t, executeWithFalseFacts(x, b, facts, nil), state.Difference{Code: reason.HeaderUnsigned, LogIndex: first + 2})
 	})
 	t.Run("over the quota, and later operations", func(t *testing.T) {
 		// The previous operation was accepted against the rules. Later ones are validated against what the log
@@ -117,7 +117,7 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 			b.Rules = func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{} }
 		})
 		b := x.next(publish("ACME-1", dns), publish("ACME-2", dns), publish("ACME-4", dns), publish("ACME-6", dns))
-		j := x.executeWithFalseFacts(b, falseFacts, known(b, true))
+		j := executeWithFalseFacts(x, b, falseFacts, known(b, true))
 		oneDifference(t, j, state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused})
 		if j.Operations != 3 || j.Refusals != 1 {
 			t.Errorf("%+v", j)
@@ -144,7 +144,7 @@ func TestRevalidationChecksEverySigner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	honest := x.executeWithFalseFacts(x.next(raw), facts, nil)
+	honest := executeWithFalseFacts(x, x.next(raw), facts, nil)
 	if len(honest.Differs) > 0 || honest.Signers != 1 || honest.Taken[reason.NotSuspended] != 1 {
 		t.Fatalf("%+v", honest)
 	}
@@ -155,7 +155,7 @@ func TestRevalidationChecksEverySigner(t *testing.T) {
 		forged := append([]byte{}, s.Raw...)
 		at := bytes.LastIndex(forged, s.Signatures[i].Bytes)
 		forged[at] ^= 1
-		j := x.executeWithFalseFacts(x.next((&ledger.Submission{Envelope: forged, Bodies: s.Bodies}).Encode()), ledgertest.Blind{Facts: facts, Signed: true}, nil)
+		j := executeWithFalseFacts(x, x.next((&ledger.Submission{Envelope: forged, Bodies: s.Bodies}).Encode()), ledgertest.Blind{Facts: facts, Signed: true}, nil)
 		own := s.Signatures[i].KeyID == ledger.Sum(x.c.SPKI("device/"+serial))
 		switch {
 		case own && (len(j.Differs) > 0 || j.Signers != 1):

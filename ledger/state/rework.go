@@ -21,9 +21,9 @@ func validateRework(val *validator, op *operation, a *ledger.Rework) (*outcome, 
 	switch {
 	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return refuse(reason.New(reason.NotAPublisher, "")), nil
-	case !s.enoughAdmins(line.Owner, op.tx.Tx.Signers):
+	case !s.registry.enoughAdmins(line.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
-	case !s.mayDispose(line.Owner):
+	case !s.registry.active(line.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	if revocations, err := s.bulkRevocations(id[:]); err != nil || len(revocations) > 0 {
@@ -40,12 +40,12 @@ func applyRework(f *applier, op *operation, a *ledger.Rework) error {
 	if err := applyManifest(f, op, &ledger.Manifest{LineKey: a.LineKey, Nonce: a.Nonce}); err != nil {
 		return fmt.Errorf("an approval of a rework batch: %w", err)
 	}
-	b, err := f.st.batch(id[:])
+	b, err := f.st.records.batch(id[:])
 	if err != nil {
 		return err
 	}
 	b.Rework = &ledger.Approval{Root: a.Root, Before: min(a.Before, at), Expires: op.Effects.Time + ledger.ReworkWindow}
-	f.st.put(record.KindBatch, id[:], *b)
+	f.st.records.put(record.KindBatch, id[:], *b)
 	return nil
 }
 
@@ -53,7 +53,7 @@ func applyRework(f *applier, op *operation, a *ledger.Rework) error {
 // key had signed it instead of the uploader.
 func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key) (*ledger.Parsed, *outcome, error) {
 	s, pub, signers := val.fold.st, ledger.PublicationOf(a), tx.Tx.Signers
-	b, err := s.batch(a.Rework.Batch[:])
+	b, err := s.records.batch(a.Rework.Batch[:])
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -67,7 +67,7 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 		return nil, refuse(reason.New(reason.ReworkUnproven, "")), nil
 	}
 	if !slices.Contains(signers, b.LineKey) {
-		if _, refusal := s.serviceKey(signers, b.Owner, ledger.RightUpload, val.header.Time, reason.NotAuthorised); refusal != nil {
+		if _, refusal := s.registry.serviceKey(signers, b.Owner, ledger.RightUpload, val.header.Time, reason.NotAuthorised); refusal != nil {
 			return nil, refuse(refusal), nil
 		}
 	}

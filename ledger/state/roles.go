@@ -11,8 +11,8 @@ import (
 )
 
 // appointments returns the roles that an organisation has given a key in a contract.
-func (s *State) appointments(name string, key ledger.Hash, by ledger.OrgID) (list []record.Appointment, err error) {
-	_, err = s.get(record.KindRoles, record.RolesKey(name, key, by), &list)
+func (l *layer) appointments(name string, key ledger.Hash, by ledger.OrgID) (list []record.Appointment, err error) {
+	_, err = l.get(record.KindRoles, record.RolesKey(name, key, by), &list)
 	return list, err
 }
 
@@ -21,11 +21,11 @@ func (h *host) Roles(id [32]byte, name, by string) (roles []contract.Role) {
 	if !h.Charge(contract.ReadWork) {
 		return nil
 	}
-	org, o := h.st.organisationNamed(by)
-	if o == nil || !h.st.active(org) {
+	org, o := h.st.registry.organisationNamed(by)
+	if o == nil || !h.st.registry.active(org) {
 		return nil
 	}
-	list, err := h.st.appointments(h.context.Contract, id, org)
+	list, err := h.st.records.appointments(h.context.Contract, id, org)
 	if h.failed(err) || len(list) == 0 {
 		return nil
 	}
@@ -53,13 +53,13 @@ func (h *host) isBare(id ledger.Hash) bool {
 func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.Error) {
 	d := h.imported(id, nil) // It comes first, so that a thief cannot revive a revoked key by registering or publishing it here.
 	if k := h.st.registry.provenKey(id); k != nil && d == nil {
-		if h.st.usableService(id, k.Owner, h.now()) != nil {
+		if h.st.registry.usableService(id, k.Owner, h.now()) != nil {
 			return contract.Signer{}, reason.New(reason.NotASigner, "key %x is not a valid service key with the right call", id)
 		}
-		return contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.organisationName(k.Owner)}, h.checkCallRight(id, c)
+		return contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.registry.organisationName(k.Owner)}, h.checkCallRight(id, c)
 	}
 	if d == nil {
-		d = h.st.device(id, h.identity(id), h.now())
+		d = contractDevice(h.st.registry, id, h.identity(id), h.now())
 	}
 	if d == nil {
 		return contract.Signer{Kind: contract.BareKey, KeyID: id}, nil
@@ -76,38 +76,38 @@ func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome
 	s, now := val.fold.st, val.header.Time
 	e.Authority = ledger.ByOwner
 	var service ledger.Hash
-	if !s.enoughAdmins(a.Organisation, tx.Tx.Signers) {
+	if !s.registry.enoughAdmins(a.Organisation, tx.Tx.Signers) {
 		var refusal *reason.Error
-		if service, refusal = s.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, now, reason.NotAuthorised); refusal != nil {
+		if service, refusal = s.registry.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, now, reason.NotAuthorised); refusal != nil {
 			return refuse(refusal), nil
 		}
 		e.Authority = ledger.ByLineKey
 	}
-	if _, refusal, err := s.appointed(a, e.Authority, now); refusal != nil {
+	if _, refusal, err := appointed(s, a, e.Authority, now); refusal != nil {
 		return refuse(refusal), nil
 	} else if err != nil {
 		return nil, err
 	}
 	if e.Authority == ledger.ByLineKey {
-		if refused, err := s.checkAppointingKey(service, a); refused != nil || err != nil {
+		if refused, err := checkAppointingKey(s.records, service, a); refused != nil || err != nil {
 			return refused, err
 		}
 	}
 	if a.Withdraw {
 		return nil, nil // Taking a role away needs no work.
 	}
-	return s.checkAppointmentWork(a.Organisation, now)
+	return checkAppointmentWork(s.records, a.Organisation, now)
 }
 
 // checkAppointingKey checks that a service key may change roles in a contract. It needs the right to call the contract.
 // A right that it has lost is enough for a withdrawal, so that it can still suspend the keys that it appointed.
-func (s *State) checkAppointingKey(key ledger.Hash, a *ledger.Appoint) (*outcome, error) {
-	right, err := s.callRight(key, a.Contract)
+func checkAppointingKey(l *layer, key ledger.Hash, a *ledger.Appoint) (*outcome, error) {
+	right, err := l.callRight(key, a.Contract)
 	if err != nil || right.Granted {
 		return nil, err
 	}
 	if a.Withdraw {
-		if lost, err := s.raw(record.KindCallRight, record.CallRightKey(key, a.Contract)); lost != nil || err != nil {
+		if lost, err := l.raw(record.KindCallRight, record.CallRightKey(key, a.Contract)); lost != nil || err != nil {
 			return nil, err
 		}
 	}
@@ -115,8 +115,8 @@ func (s *State) checkAppointingKey(key ledger.Hash, a *ledger.Appoint) (*outcome
 }
 
 // checkAppointmentWork checks that an organisation has enough work left today to give a role or a call right.
-func (s *State) checkAppointmentWork(org ledger.OrgID, now ledger.Millis) (*outcome, error) {
-	u, err := s.usage(org[:], now.Day())
+func checkAppointmentWork(l *layer, org ledger.OrgID, now ledger.Millis) (*outcome, error) {
+	u, err := l.usage(org[:], now.Day())
 	if err == nil && u.Work+ledger.AppointmentWork > ledger.DailyWork {
 		return refuse(reason.New(reason.AppointmentQuota, "")), nil
 	}
@@ -125,14 +125,14 @@ func (s *State) checkAppointmentWork(org ledger.OrgID, now ledger.Millis) (*outc
 
 // applyAppoint applies an appointment or a withdrawal.
 func applyAppoint(f *applier, op *operation, a *ledger.Appoint) error {
-	list, refusal, err := f.st.appointed(a, op.Effects.Authority, f.head.Time)
+	list, refusal, err := appointed(f.st, a, op.Effects.Authority, f.head.Time)
 	if refusal != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
 	}
 	if err != nil {
 		return err
 	}
-	f.st.put(record.KindRoles, record.RolesKey(a.Contract, a.Key, a.Organisation), list)
+	f.st.records.put(record.KindRoles, record.RolesKey(a.Contract, a.Key, a.Organisation), list)
 	if a.Withdraw {
 		return nil
 	}
@@ -141,15 +141,15 @@ func applyAppoint(f *applier, op *operation, a *ledger.Appoint) error {
 
 // appointed returns a key's roles from one organisation after an appointment or a withdrawal, or why it is refused.
 // Only admins, whose authority is ByOwner, can change the roles of devices and service keys.
-func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]record.Appointment, *reason.Error, error) {
-	rec, err := record.ReadContract(s.raw, a.Contract)
+func appointed(s *State, a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]record.Appointment, *reason.Error, error) {
+	rec, err := record.ReadContract(s.records.raw, a.Contract)
 	if err != nil {
 		return nil, nil, err
 	}
 	if rec == nil {
 		return nil, reason.New(reason.UnknownContract, "%s", a.Contract), nil
 	}
-	list, err := s.appointments(a.Contract, a.Key, a.Organisation)
+	list, err := s.records.appointments(a.Contract, a.Key, a.Organisation)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -161,19 +161,19 @@ func (s *State) appointed(a *ledger.Appoint, by ledger.Authority, now ledger.Mil
 	if err != nil {
 		return nil, nil, err
 	}
-	imported, err := s.raw(record.KindImported, a.Key[:])
+	imported, err := s.records.raw(record.KindImported, a.Key[:])
 	if err != nil {
 		return nil, nil, err
 	}
 	registered := s.registry.provenKey(a.Key)
 	role := record.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil && imported == nil}
 	switch {
-	case !s.active(a.Organisation):
+	case !s.registry.active(a.Organisation):
 		return nil, reason.New(reason.OrganisationState, ""), nil
 	case !role.Bare && by != ledger.ByOwner:
 		return nil, reason.New(reason.NotAuthorised, "a service key can appoint only bare keys"), nil
 	case registered != nil && (registered.Line == nil || registered.Line.Rights&ledger.RightCall == 0),
-		registered == nil && k != nil && !s.device(a.Key, k, now).Good:
+		registered == nil && k != nil && !contractDevice(s.registry, a.Key, k, now).Good:
 		return nil, reason.New(reason.NotAppointable, ""), nil
 	case slices.Contains(list, role):
 		return list, nil, nil // repeating an appointment is harmless

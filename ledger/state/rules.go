@@ -148,7 +148,7 @@ func (f *applier) setRule(a *ledger.RuleChange, by provenance) {
 		rec.Before = &old.digest
 	}
 	book.set(a.Scope(), ruleOf(&rec, from))
-	f.st.put(record.KindRule, record.RuleKey(a.Scope(), from), rec)
+	f.st.records.put(record.KindRule, record.RuleKey(a.Scope(), from), rec)
 }
 
 // ruleOf converts a stored rule to its in-memory form.
@@ -162,11 +162,11 @@ func ruleOf(v *record.Rule, from uint64) ruleFrom {
 
 // loadRules reads the newest rule of each scope, which sorts first in the store. The store has only final blocks, so
 // that rule applies at the next height.
-func (s *State) loadRules(store Loader) error {
+func (r *registry) loadRules(store Loader) error {
 	return load(store, record.KindRule, ledger.RuleKeySize, func(k []byte, v *record.Rule) {
 		scope, from, err := record.ParseRuleKey(k)
-		if err == nil && s.registry.book[scope] == nil {
-			s.registry.book[scope] = []ruleFrom{ruleOf(v, from)}
+		if err == nil && r.book[scope] == nil {
+			r.book[scope] = []ruleFrom{ruleOf(v, from)}
 		}
 	})
 }

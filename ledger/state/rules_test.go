@@ -30,7 +30,7 @@ func ruleBody(profile uint64, org *ledger.OrgID, text, replaces string) []byte {
 }
 
 // proposalResult submits a proposal and returns its result.
-func (x *chain) proposalResult(p *ledger.Propose) reason.Code {
+func proposalResult(x *chain, p *ledger.Propose) reason.Code {
 	x.t.Helper()
 	v := x.one(ledger.EncodeBody(ledger.OpPropose, p), govA)
 	covered[v.Code] = true
@@ -38,16 +38,16 @@ func (x *chain) proposalResult(p *ledger.Propose) reason.Code {
 }
 
 // publishResult publishes a device and returns the result.
-func (x *chain) publishResult(serial, suffix, line string) reason.Code {
+func publishResult(x *chain, serial, suffix, line string) reason.Code {
 	x.t.Helper()
 	v := x.one(ledgertest.Publish(x.c.Device(serial, suffix, 0)), line)
 	covered[v.Code] = true
 	return v.Code
 }
 
-func (x *chain) want(serial string, want reason.Code) {
+func wantPublishResult(x *chain, serial string, want reason.Code) {
 	x.t.Helper()
-	if got := x.publishResult(serial, dns, "acme-cells/line"); got != want {
+	if got := publishResult(x, serial, dns, "acme-cells/line"); got != want {
 		x.t.Errorf("%s: %s, want %s", serial, got, want)
 	}
 }
@@ -63,45 +63,45 @@ func TestRuleScopeAndDuration(t *testing.T) {
 	for _, who := range []string{govA, govB} {
 		expect(t, x.one(vote(index, digest, ledger.Approve), who), reason.Accepted)
 	}
-	x.want("ACME-01", reason.Accepted) // not decided yet
+	wantPublishResult(x, "ACME-01", reason.Accepted) // not decided yet
 
 	// The deciding block still uses the previous rules, whatever the order of its transactions.
 	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC), x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-11", dns, 0))}, "acme-cells/line"))
 	expect(t, e.Results[1].Verdicts[0], reason.Accepted)
 	x.wantState(index, ledger.ProposalInForce)
-	x.want("ACME-21", reason.RuleRefused)
-	x.want("ACME-22", reason.Accepted)
-	if got := x.publishResult("OTHER-1", other, "other-cells/line"); got != reason.Accepted {
+	wantPublishResult(x, "ACME-21", reason.RuleRefused)
+	wantPublishResult(x, "ACME-22", reason.Accepted)
+	if got := publishResult(x, "OTHER-1", other, "other-cells/line"); got != reason.Accepted {
 		t.Errorf("another organisation: %s", got)
 	}
 
 	// Rules do not run for a certificate that is already published.
-	x.want("ACME-01", reason.AlreadyPublished)
+	wantPublishResult(x, "ACME-01", reason.AlreadyPublished)
 	x.reload()
-	x.want("ACME-31", reason.RuleRefused)
+	wantPublishResult(x, "ACME-31", reason.RuleRefused)
 
 	// A replacement must name the text that it replaces. Afterwards only the new rule applies.
 	x.decide(x.proposal(2, ruleBody(1, &acme, even, odd)))
-	x.want("ACME-21", reason.Accepted)
-	x.want("ACME-42", reason.RuleRefused)
+	wantPublishResult(x, "ACME-21", reason.Accepted)
+	wantPublishResult(x, "ACME-42", reason.RuleRefused)
 	x.reload()
-	x.want("ACME-42", reason.RuleRefused)
+	wantPublishResult(x, "ACME-42", reason.RuleRefused)
 
 	// A certificate must pass every rule whose scope it is in.
 	x.decide(x.proposal(3, ruleBody(0, nil, admit(`return "three" if c.device_serial.endswith("3") else True`), "")))
-	x.want("ACME-43", reason.RuleRefused)
-	x.want("ACME-52", reason.RuleRefused)
-	x.want("ACME-54", reason.Accepted)
-	if got := x.publishResult("OTHER-3", other, "other-cells/line"); got != reason.RuleRefused {
+	wantPublishResult(x, "ACME-43", reason.RuleRefused)
+	wantPublishResult(x, "ACME-52", reason.RuleRefused)
+	wantPublishResult(x, "ACME-54", reason.Accepted)
+	if got := publishResult(x, "OTHER-3", other, "other-cells/line"); got != reason.RuleRefused {
 		t.Errorf("a rule for all: %s", got)
 	}
 
 	// A removed rule no longer applies.
 	x.decide(x.proposal(4, ruleBody(1, &acme, "", even)))
-	x.want("ACME-42", reason.Accepted)
-	x.want("ACME-43", reason.RuleRefused)
+	wantPublishResult(x, "ACME-42", reason.Accepted)
+	wantPublishResult(x, "ACME-43", reason.RuleRefused)
 	x.reload()
-	x.want("ACME-62", reason.Accepted)
+	wantPublishResult(x, "ACME-62", reason.Accepted)
 
 	// The history of each scope's rules can be read back.
 	var texts []string
@@ -130,9 +130,9 @@ func TestLastRuleInBlockWins(t *testing.T) {
 	expect(t, x.one(vote(index, digest, ledger.Approve), govA, govB), reason.Accepted)
 	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC), x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 0))}, "acme-cells/line"))
 	expect(t, e.Results[1].Verdicts[0], reason.Accepted)
-	x.want("ACME-2", reason.Accepted)
+	wantPublishResult(x, "ACME-2", reason.Accepted)
 	x.reload()
-	x.want("ACME-3", reason.Accepted)
+	wantPublishResult(x, "ACME-3", reason.Accepted)
 }
 
 // TestRuleProposalRefusals checks that an invalid rule is refused before anybody votes on it.
@@ -165,7 +165,7 @@ func TestRuleProposalRefusals(t *testing.T) {
 		if row.name == "the longest" {
 			p.Title = strings.Repeat("t", ledger.MaxTitle)
 		}
-		if got := x.proposalResult(p); got != row.want {
+		if got := proposalResult(x, p); got != row.want {
 			t.Errorf("%s: %s, want %s", row.name, got, row.want)
 		}
 	}
@@ -173,17 +173,17 @@ func TestRuleProposalRefusals(t *testing.T) {
 	// delayed.
 	p := x.proposal(10, ruleBody(0, nil, yes, ""))
 	p.Delay = day
-	if got := x.proposalResult(p); got != reason.DelayNotAllowed {
+	if got := proposalResult(x, p); got != reason.DelayNotAllowed {
 		t.Errorf("a new rule with a delay: %s", got)
 	}
 	x.now = x.now.Add(24 * time.Hour)
 	x.decide(x.proposal(11, rulesBody(ledger.NewestProtocolVersion, day)))
 	for text, want := range map[string]reason.Code{"": reason.DelayTooShort, admit("return \"no\""): reason.DelayTooShort} {
-		if got := x.proposalResult(x.proposal(12, ruleBody(1, nil, text, yes))); got != want {
+		if got := proposalResult(x, x.proposal(12, ruleBody(1, nil, text, yes))); got != want {
 			t.Errorf("replacing at once: %s, want %s", got, want)
 		}
 	}
-	if got := x.proposalResult(x.proposal(13, ruleBody(0, nil, yes, ""))); got != reason.Accepted {
+	if got := proposalResult(x, x.proposal(13, ruleBody(0, nil, yes, ""))); got != reason.Accepted {
 		t.Errorf("a new rule while a minimum delay applies: %s", got)
 	}
 	// Nobody can set a rule without a proposal.
@@ -214,7 +214,7 @@ func TestTwoReplacementsOfOneRule(t *testing.T) {
 	if rec := x.wantState(late, ledger.ProposalFailed); rec.Code != reason.RuleDiffers {
 		t.Errorf("failed for %s", rec.Code)
 	}
-	x.want("ACME-1", reason.RuleRefused)
+	wantPublishResult(x, "ACME-1", reason.RuleRefused)
 }
 
 // TestFailingRuleRefuses checks that a rule that fails refuses the certificate with the code of the failure, and that
@@ -229,20 +229,20 @@ func TestFailingRuleRefuses(t *testing.T) {
 		`if c.device_serial == "ACME-4":`, `    for a in x:`, `        x = x + x`,
 		`s = "aaaa"`, `for a in x:`, `    s += s if c.device_serial == "ACME-5" else ""`,
 		`return True`), "")))
-	x.want("ACME-1", reason.RuleFailed)
-	x.want("ACME-2", reason.RuleResult)
-	x.want("ACME-3", reason.RuleWorkLimit)
-	x.want("ACME-4", reason.RuleWorkLimit)
-	x.want("ACME-5", reason.RuleWorkLimit) // A small certificate runs out of work before it runs out of memory.
-	x.want("ACME-6", reason.Accepted)
+	wantPublishResult(x, "ACME-1", reason.RuleFailed)
+	wantPublishResult(x, "ACME-2", reason.RuleResult)
+	wantPublishResult(x, "ACME-3", reason.RuleWorkLimit)
+	wantPublishResult(x, "ACME-4", reason.RuleWorkLimit)
+	wantPublishResult(x, "ACME-5", reason.RuleWorkLimit) // A small certificate runs out of work before it runs out of memory.
+	wantPublishResult(x, "ACME-6", reason.Accepted)
 }
 
 // TestRuleWorkFollowsCertificateSize checks that a block of small certificates cannot use the full limit for each.
 func TestRuleWorkFollowsCertificateSize(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	x.decide(x.proposal(1, ruleBody(0, nil, admit(`s = c.device_serial.split("-")`, `return len([1 for a in s for b in s]) > 0`), "")))
-	x.want("ACME-1-2", reason.Accepted)
-	x.want("ACME"+strings.Repeat("-1", 25), reason.RuleWorkLimit)
+	wantPublishResult(x, "ACME-1-2", reason.Accepted)
+	wantPublishResult(x, "ACME"+strings.Repeat("-1", 25), reason.RuleWorkLimit)
 }
 
 // TestRuleLimit also checks that removing a rule makes room for another.
@@ -270,11 +270,11 @@ func TestRuleLimit(t *testing.T) {
 		}
 	}
 	p.Bodies = [][]byte{ruleBody(0, nil, yes, "")}
-	if got := x.proposalResult(p); got != reason.TooManyRules {
+	if got := proposalResult(x, p); got != reason.TooManyRules {
 		t.Fatalf("one more: %s", got)
 	}
 	x.reload()
-	if got := x.proposalResult(p); got != reason.TooManyRules {
+	if got := proposalResult(x, p); got != reason.TooManyRules {
 		t.Fatalf("one more, after a restart: %s", got)
 	}
 	x.wantState(x.decide(x.proposal(200, ruleBody(0, &orgs[0], "", yes), ruleBody(0, nil, yes, ""))), ledger.ProposalInForce)
@@ -321,7 +321,7 @@ func TestUncompilableRuleRefuses(t *testing.T) {
 func TestRulesRunAfterOtherChecks(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	x.decide(x.proposal(1, ruleBody(0, nil, admit(`return "no"`), "")))
-	if got := x.publishResult("ELSE-1", dns, "acme-cells/line"); got != reason.SerialNotOwned {
+	if got := publishResult(x, "ELSE-1", dns, "acme-cells/line"); got != reason.SerialNotOwned {
 		t.Errorf("%s", got)
 	}
 	der := x.c.Device("ACME-1", dns, 0)
@@ -385,14 +385,14 @@ func TestRuleInput(t *testing.T) {
 		checks = append(checks, "if not ("+e+"):", "    return \"no\"")
 	}
 	x.decide(x.proposal(1, ruleBody(0, nil, admit(append(checks, "return True")...), "")))
-	x.want("ACME-2", reason.Accepted)
-	x.want("ACME-3", reason.RuleRefused)
+	wantPublishResult(x, "ACME-2", reason.Accepted)
+	wantPublishResult(x, "ACME-3", reason.RuleRefused)
 }
 
 // wantDelayTooShort checks that a proposal is refused because its delay is too short.
-func (x *chain) wantDelayTooShort(p *ledger.Propose) {
+func wantDelayTooShort(x *chain, p *ledger.Propose) {
 	x.t.Helper()
-	if got := x.proposalResult(p); got != reason.DelayTooShort {
+	if got := proposalResult(x, p); got != reason.DelayTooShort {
 		x.t.Errorf("%s, want %s", got, reason.DelayTooShort)
 	}
 }
@@ -404,33 +404,33 @@ func TestRuleCanBeRolledBack(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	x.wantState(x.decide(x.proposal(1, rulesBody(ledger.NewestProtocolVersion, 2*day))), ledger.ProposalInForce)
 	x.decide(x.proposal(2, ruleBody(0, nil, none, "")))
-	x.want("ACME-01", reason.RuleRefused)
+	wantPublishResult(x, "ACME-01", reason.RuleRefused)
 	x.reload()
 	x.wantState(x.decide(x.proposal(3, ruleBody(0, nil, "", none))), ledger.ProposalInForce)
-	x.want("ACME-01", reason.Accepted)
+	wantPublishResult(x, "ACME-01", reason.Accepted)
 
 	// A replacement that waited for its delay can also be a mistake.
 	x.decide(x.proposal(4, ruleBody(0, nil, odd, "")))
 	x.now = x.now.Add(48 * time.Hour)
-	x.want("ACME-02", reason.Accepted)
+	wantPublishResult(x, "ACME-02", reason.Accepted)
 	p := x.proposal(5, ruleBody(0, nil, none, odd))
-	x.wantDelayTooShort(p)
+	wantDelayTooShort(x, p)
 	p.Delay = 2 * day
 	x.wantState(x.decide(p), ledger.ProposalWaiting)
 	x.now = x.now.Add(48 * time.Hour)
-	x.want("ACME-04", reason.Accepted) // the rule is enacted in this block, and applies from the next one
-	x.want("ACME-06", reason.RuleRefused)
+	wantPublishResult(x, "ACME-04", reason.Accepted) // the rule is enacted in this block, and applies from the next one
+	wantPublishResult(x, "ACME-06", reason.RuleRefused)
 	x.reload()
 	for _, other := range []string{"", even} {
-		x.wantDelayTooShort(x.proposal(6, ruleBody(0, nil, other, none)))
+		wantDelayTooShort(x, x.proposal(6, ruleBody(0, nil, other, none)))
 	}
 	x.wantState(x.decide(x.proposal(7, ruleBody(0, nil, odd, none))), ledger.ProposalInForce)
-	x.want("ACME-06", reason.Accepted)
-	x.want("ACME-11", reason.RuleRefused)
+	wantPublishResult(x, "ACME-06", reason.Accepted)
+	wantPublishResult(x, "ACME-11", reason.RuleRefused)
 
 	// A rule that has been active for the whole delay cannot be rolled back, because others rely on it.
 	x.decide(x.proposal(8, ruleBody(1, nil, even, "")))
 	x.now = x.now.Add(48 * time.Hour)
-	x.want("ACME-12", reason.RuleRefused)
-	x.wantDelayTooShort(x.proposal(9, ruleBody(1, nil, "", even)))
+	wantPublishResult(x, "ACME-12", reason.RuleRefused)
+	wantDelayTooShort(x, x.proposal(9, ruleBody(1, nil, "", even)))
 }

@@ -48,7 +48,7 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 	for i, body := range tx.Bodies[:min(len(tx.Bodies), maxSelfSigned)] {
 		x := facts.Operation(tx.Tx.Bodies[i], body)
 		if p, ok := x.Args.(*ledger.Publish); ok && p.CA != nil && x.Certificate != nil && x.SPKI == id {
-			if s.authenticateNewKey(p, x, tx.Tx.Signers, now, facts) != nil {
+			if authenticateNewKey(s.registry, p, x, tx.Tx.Signers, now, facts) != nil {
 				break
 			}
 			owner := s.registry.cas[*p.CA].Owner
@@ -69,7 +69,7 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 // registeredAccount returns the account of the key k, which is the first of the signers.
 func (s *State) registeredAccount(k *record.RegisteredKey, signers []ledger.Hash) Account {
 	keys := [...]KeyKind{record.KeyRoleLine: LineKeys, record.KeyRoleAdmin: AdminKeys, record.KeyRoleGovernance: GovernanceKeys}[k.Role]
-	if keys == LineKeys && !s.Entitled(signers[0]) || keys == AdminKeys && !s.enoughAdmins(k.Owner, signers) {
+	if keys == LineKeys && !s.Entitled(signers[0]) || keys == AdminKeys && !s.registry.enoughAdmins(k.Owner, signers) {
 		keys = WeakKeys
 	}
 	return Account{Org: k.Owner, Keys: keys}

@@ -11,14 +11,14 @@ import (
 // serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is
 // none, it returns why the last of the organisation's keys does not count, or absent if no such key signed. It does not
 // check that the organisation is active.
-func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) (ledger.Hash, *reason.Error) {
+func (r *registry) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) (ledger.Hash, *reason.Error) {
 	why := absent
 	for _, id := range signers {
-		switch k := s.registry.keys[id]; {
+		switch k := r.keys[id]; {
 		case k == nil || k.Role != record.KeyRoleLine || k.Owner != org || !k.Line.IsService():
 		case k.Line.Rights&right == 0:
 			why = reason.RightMissing
-		case s.needsCountersignature(k):
+		case r.needsCountersignature(k):
 			why = reason.ServiceKeyRevoked
 		case !k.Line.InForce(now):
 			why = reason.LineKeyNotActive
@@ -30,18 +30,18 @@ func (s *State) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64
 }
 
 // actsFor checks that the signers include enough admins of an organisation, or its service key with a right.
-func (s *State) actsFor(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) *reason.Error {
-	if s.enoughAdmins(org, signers) {
+func (r *registry) actsFor(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) *reason.Error {
+	if r.enoughAdmins(org, signers) {
 		return nil
 	}
-	_, refusal := s.serviceKey(signers, org, right, now, absent)
+	_, refusal := r.serviceKey(signers, org, right, now, absent)
 	return refusal
 }
 
 // serviceActivates checks that a service key of the holder may activate a device. It may not undo a revocation of the
 // activation, unless the activation only ended because the device's key was blocklisted.
-func (s *State) serviceActivates(signers []ledger.Hash, k *record.Key, now ledger.Millis) *reason.Error {
-	if _, refusal := s.serviceKey(signers, k.Holder(), ledger.RightActivate, now, reason.NotTheHolder); refusal != nil {
+func serviceActivates(r *registry, signers []ledger.Hash, k *record.Key, now ledger.Millis) *reason.Error {
+	if _, refusal := r.serviceKey(signers, k.Holder(), ledger.RightActivate, now, reason.NotTheHolder); refusal != nil {
 		return refusal
 	}
 	if activationRevoked(k) {

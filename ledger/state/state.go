@@ -16,7 +16,6 @@ package state
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -35,12 +34,8 @@ type Store interface {
 // blocks that are not yet final. Once Execute or Fold has returned a State, only Detach changes it. It is not safe for
 // concurrent use, because all States on one Store share a Filter.
 type State struct {
-	parent   *State
-	store    Store
-	writes   map[string][]byte
-	counts   map[string]*record.Usage // usage records changed by the block in progress; nil once it ends
+	records  *layer
 	registry *registry
-	filter   *Filter
 	chunks   *tlog.ChunkTree
 	frontier tlog.Frontier
 	channel  record.Channel
@@ -48,21 +43,21 @@ type State struct {
 
 // Empty returns the state before genesis.
 func Empty(store Store) *State {
-	return &State{store: store, registry: newRegistry(), filter: NewFilter(), chunks: tlog.NewChunkTree(nil)}
+	return &State{records: &layer{store: store, filter: NewFilter()}, registry: newRegistry(),
+		chunks: tlog.NewChunkTree(nil)}
 }
 
-// next returns a writable child layer, sized for the given number of operations.
+// next returns a writable child state, sized for the given number of operations.
 func (s *State) next(operations int) *State {
-	const each = 4 // a publication writes its own record and those of its key, device and CertID
-	return &State{parent: s, store: s.store, writes: make(map[string][]byte, each*operations+8), counts: map[string]*record.Usage{}, registry: s.registry, filter: s.filter,
+	return &State{records: s.records.child(operations), registry: s.registry,
 		chunks: s.chunks, frontier: s.frontier.Clone(), channel: s.channel}
 }
 
 // Detach drops the link to the parent state. The caller must first have written the parent's writes to the store.
-func (s *State) Detach() { s.parent = nil }
+func (s *State) Detach() { s.records.parent = nil }
 
 // Writes returns the records that this state's block wrote, by store key. The caller must not modify them.
-func (s *State) Writes() map[string][]byte { return s.writes }
+func (s *State) Writes() map[string][]byte { return s.records.writes }
 
 // Channel returns the channel's record.
 func (s *State) Channel() record.Channel { return s.channel }
@@ -118,96 +113,16 @@ func Key(kind record.Kind, key []byte) []byte {
 // Uint64Key returns the key of a numbered record. It is big-endian, so that keys sort numerically.
 func Uint64Key(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// filtered reports whether the Filter covers a record. It covers those that publications look up and rarely find.
-func filtered(kind record.Kind, key []byte) bool {
-	switch kind {
-	case record.KindKey, record.KindDevice, record.KindUnprovenKey, record.KindOperatorDER:
-		return true
-	case record.KindCertID:
-		return len(key) == len(ledger.Hash{}) // only the keys from record.SerialKey
-	}
-	return false
-}
-
-// get decodes a record into v, and reports whether the record exists.
-func (s *State) get(kind record.Kind, key []byte, v any) (bool, error) {
-	return record.Getter(s.raw).Into(kind, key, v)
-}
-
-func (s *State) raw(kind record.Kind, key []byte) ([]byte, error) {
-	if filtered(kind, key) && !s.filter.MayHave(key) {
-		return nil, nil
-	}
-	k := Key(kind, key)
-	for l := s; l != nil; l = l.parent {
-		if v, ok := l.writes[string(k)]; ok {
-			return v, nil
-		}
-	}
-	v, err := s.store.Get(k)
-	if err != nil {
-		return nil, fmt.Errorf("reading a %q record: %w", kind, err)
-	}
-	return v, nil
-}
-
-// put encodes a record and writes it to this layer.
-func (s *State) put(kind record.Kind, key []byte, v any) {
-	s.write(kind, key, ledger.Encode(v))
-}
-
-// write writes an encoded record to this layer.
-func (s *State) write(kind record.Kind, key, v []byte) {
-	if filtered(kind, key) && s.filter != nil { // a dry run on a snapshot has no filter
-		s.filter.Add(key)
-	}
-	var k [1 + 2*len(ledger.Hash{})]byte // large enough for most keys, which avoids an allocation
-	s.writes[string(append(append(k[:0], byte(kind)), key...))] = v
-}
-
 // Chunk returns status chunk n. A chunk that was never written is all zeros.
-func (s *State) Chunk(n uint64) (c ledger.Chunk, err error) {
-	raw, err := s.raw(record.KindChunk, Uint64Key(n))
-	if err != nil {
-		return c, err
-	}
-	if raw != nil && len(raw) != ledger.ChunkSize {
-		return c, fmt.Errorf("status chunk %d has %d bytes", n, len(raw))
-	}
-	copy(c[:], raw)
-	return c, nil
-}
+func (s *State) Chunk(n uint64) (ledger.Chunk, error) { return s.records.chunk(n) }
 
-func (s *State) setStatus(index uint64, st ledger.Status) error {
-	return s.setStatuses(index, index+1, st)
-}
-
-// setStatuses sets the status of the entries in [first, end), which must lie in one chunk.
-func (s *State) setStatuses(first, end uint64, st ledger.Status) error {
-	n := first / ledger.ChunkEntries
-	key := Key(record.KindChunk, Uint64Key(n))
-	own := s.writes[string(key)] // this layer's copy is not shared yet, so it can be modified
-	if own == nil {
-		c, err := s.Chunk(n)
-		if err != nil {
-			return err
-		}
-		own = c[:]
-		s.writes[string(key)] = own
-	}
-	for index := first; index < end; index++ {
-		(*ledger.Chunk)(own).Set(index, st)
-	}
-	return nil
-}
-
-// record.Key returns the key record with the given id, with bulk revocations applied, or nil if there is none. A key id
+// Key returns the key record with the given id, with bulk revocations applied, or nil if there is none. A key id
 // finds only a proven record.
 func (s *State) Key(id ledger.Hash) (*record.Key, error) {
-	if !s.filter.MayHave(id[:]) {
+	if !s.records.filter.MayHave(id[:]) {
 		return nil, nil // fast path that avoids the allocations below
 	}
-	k, err := record.ReadKey(s.raw, id)
+	k, err := record.ReadKey(s.records.raw, id)
 	if err == nil && k != nil {
 		err = k.ApplyBulkRevocations(s.bulkRevocations)
 	}
@@ -217,7 +132,7 @@ func (s *State) Key(id ledger.Hash) (*record.Key, error) {
 // Applied returns the record of a transaction, or nil if the transaction is not in the log.
 func (s *State) Applied(id ledger.Hash) (*record.Tx, error) {
 	var r record.Tx
-	ok, err := s.get(record.KindTx, id[:], &r)
+	ok, err := s.records.get(record.KindTx, id[:], &r)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -243,7 +158,7 @@ func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 	} else if k != nil {
 		return k.Owner, nil
 	}
-	switch u, err := s.unprovenKey(id); {
+	switch u, err := s.records.unprovenKey(id); {
 	case err == nil && registered != nil && len(u.Users) == 0:
 		return registered.Owner, nil
 	case err == nil && registered == nil && len(u.Users) == 1:
@@ -268,5 +183,5 @@ func (s *State) Entitled(id ledger.Hash) bool {
 		return false
 	}
 	// The next block's time is unknown, but it is later than the last block's.
-	return k.Line == nil || !s.needsCountersignature(k) && k.Line.InForce(s.channel.Time+1)
+	return k.Line == nil || !s.registry.needsCountersignature(k) && k.Line.InForce(s.channel.Time+1)
 }

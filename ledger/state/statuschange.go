@@ -26,7 +26,7 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	if err != nil {
 		return nil, err
 	}
-	cert, operator, err := s.operatorTarget(c, k)
+	cert, operator, err := operatorTarget(s, c, k)
 	if err != nil {
 		return nil, err
 	}
@@ -44,8 +44,8 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	if c.Scope == ledger.ScopeCustody && k.Activation == nil {
 		return refuse(reason.New(reason.NotActivated, "")), nil
 	}
-	by, refused := s.authorise(tx.Tx.Signers, k, c, val.header.Time)
-	if refused != nil && s.serviceRevokes(tx.Tx.Signers, k, c, val.header.Time) {
+	by, refused := authorise(s.registry, tx.Tx.Signers, k, c, val.header.Time)
+	if refused != nil && serviceRevokes(s.registry, tx.Tx.Signers, k, c, val.header.Time) {
 		by, refused = ledger.ByLineKey, nil
 	}
 	if refused != nil {
@@ -53,7 +53,7 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	}
 	targets := affected(k, c, by, tx.Tx.Signers)
 	byEndorser := by == ledger.ByLineKey && c.Scope == ledger.ScopeCertificate && k.Foreign == ""
-	if refused := s.mayResume(by, k, c); refused != nil {
+	if refused := mayResume(s.registry, by, k, c); refused != nil {
 		return refused, nil
 	}
 	// With Previous, the change is a compare-and-swap on the cause of the current status.
@@ -86,7 +86,7 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 }
 
 // mayResume refuses a resumption by an organisation that is not active, because its admin keys may have been stolen.
-func (s *State) mayResume(by ledger.Authority, k *record.Key, c *ledger.StatusChange) *outcome {
+func mayResume(r *registry, by ledger.Authority, k *record.Key, c *ledger.StatusChange) *outcome {
 	if c.Action != ledger.Resume {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (s *State) mayResume(by ledger.Authority, k *record.Key, c *ledger.StatusCh
 	default:
 		return nil
 	}
-	if s.registry.orgs[org].State != ledger.OrgActive {
+	if r.orgs[org].State != ledger.OrgActive {
 		return refuse(reason.New(reason.OrganisationState, ""))
 	}
 	return nil
@@ -139,9 +139,9 @@ func certificateAt(k *record.Key, index uint64) *record.CertificateInfo {
 }
 
 // authorise returns the signers' highest authority that may make the change.
-func (s *State) authorise(signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
-	held := s.authorities(signers, k, c)
-	if s.adopts(signers, k, c, now) {
+func authorise(r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
+	held := authorities(r, signers, k, c)
+	if adopts(r, signers, k, c, now) {
 		held = append(held, ledger.ByLineKey)
 	}
 	for _, by := range held {
@@ -170,7 +170,7 @@ func (val *validator) lineMaySuspend(t *record.CertificateInfo) (*outcome, error
 	if val.header.Time > t.Published+suspendWindow {
 		return refuse(reason.New(reason.NotRecent, "")), nil
 	}
-	u, err := val.fold.st.usage(t.Endorser[:], val.header.Time.Day())
+	u, err := val.fold.st.records.usage(t.Endorser[:], val.header.Time.Day())
 	if err != nil {
 		return nil, err
 	}
@@ -260,22 +260,22 @@ func applyStatusChange(f *applier, op *operation, c *ledger.StatusChange) (err e
 	if err := checkRuns(e.Runs, k, c); err != nil {
 		return err
 	}
-	f.applyChange(k, c, e, op.at)
-	f.changed(e.Runs, op.at)
+	f.st.records.applyChange(k, c, e, op.at)
+	f.st.records.changed(e.Runs, op.at)
 	if e.Authority == ledger.ByLineKey && e.Endorser != nil {
-		u, err := f.st.usage(e.Endorser[:], e.Time.Day())
+		u, err := f.st.records.usage(e.Endorser[:], e.Time.Day())
 		if err != nil {
 			return err
 		}
 		u.Suspended++
-		f.st.setUsage(e.Endorser[:], u)
+		f.st.records.setUsage(e.Endorser[:], u)
 	}
 	op.consequences, err = f.consequences(c, e, op.at)
 	return err
 }
 
 // applyChange writes the statuses that e.Runs lists into a key's record.
-func (f *applier) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
+func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
 	if blocklists(c) {
 		k.Blocklisted = true
 	}
@@ -307,7 +307,7 @@ func (f *applier) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.E
 			}
 		}
 	}
-	f.st.write(record.KindKey, k.ID[:], k.Encode())
+	l.write(record.KindKey, k.ID[:], k.Encode())
 }
 
 // keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended
@@ -324,10 +324,10 @@ func endsWithKey(k *record.Key, t target, c *ledger.StatusChange) bool {
 }
 
 // changed records that the entry at log index at changed the status of other entries.
-func (f *applier) changed(runs []ledger.Run, at uint64) {
+func (l *layer) changed(runs []ledger.Run, at uint64) {
 	for _, r := range runs { // each run has one entry
 		if r.First != at {
-			f.st.put(record.KindChange, record.ChangeKey(r.First, at), record.Change{Status: r.Status})
+			l.put(record.KindChange, record.ChangeKey(r.First, at), record.Change{Status: r.Status})
 		}
 	}
 }

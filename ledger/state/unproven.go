@@ -16,11 +16,11 @@ import (
 const maxBlocklisted = 512
 
 // unprovenKey returns the unproven uses of a key. If there are none, Users is empty.
-func (s *State) unprovenKey(key ledger.Hash) (record.UnprovenKey, error) {
-	if !s.filter.MayHave(key[:]) {
+func (l *layer) unprovenKey(key ledger.Hash) (record.UnprovenKey, error) {
+	if !l.filter.MayHave(key[:]) {
 		return record.UnprovenKey{}, nil // fast path that avoids allocations
 	}
-	return record.ReadUnprovenKey(s.raw, key)
+	return record.ReadUnprovenKey(l.raw, key)
 }
 
 // userOf returns an organisation's element of u.Users. It adds one if there is none.
@@ -35,7 +35,7 @@ func userOf(u *record.UnprovenKey, owner ledger.OrgID) *record.KeyUser {
 // keyRecordFor returns the record of a key that concerns an organisation: its own unproven record, or else the key's
 // proven record, whoever owns that. It returns nil if there is neither.
 func (s *State) keyRecordFor(owner ledger.OrgID, key ledger.Hash) (*record.Key, error) {
-	if !s.filter.MayHave(key[:]) {
+	if !s.records.filter.MayHave(key[:]) {
 		return nil, nil // both RecordKey and RecordUnprovenKey add the key id to the filter
 	}
 	if own, err := s.Key(ledger.UnprovenID(owner, key)); own != nil || err != nil {
@@ -54,17 +54,17 @@ func startsUnproven(known *record.Key, e *ledger.Effects) bool {
 }
 
 // newKeyRecord returns the empty record for the first publication of a key, and lists it if it is unproven.
-func (f *applier) newKeyRecord(key ledger.Hash, e *ledger.Effects) (*record.Key, error) {
+func (l *layer) newKeyRecord(key ledger.Hash, e *ledger.Effects) (*record.Key, error) {
 	k := &record.Key{ID: key, KeyID: key, Owner: *e.Owner, Device: *e.Device}
 	if !e.Unproven {
 		return k, nil
 	}
-	u, err := f.st.unprovenKey(key)
+	u, err := l.unprovenKey(key)
 	if err != nil {
 		return nil, err
 	}
 	userOf(&u, k.Owner).Device = true
-	f.st.put(record.KindUnprovenKey, key[:], u)
+	l.put(record.KindUnprovenKey, key[:], u)
 	k.ID = ledger.UnprovenID(k.Owner, key)
 	return k, nil
 }
@@ -76,8 +76,8 @@ func (h *host) signsAs(key ledger.Hash, submitter string) ledger.Hash {
 	if h.st.registry.provenKey(key) != nil {
 		return key
 	}
-	holder, _ := h.st.organisationNamed(submitter)
-	id, found, err := record.HeldID(h.st.raw, key, holder)
+	holder, _ := h.st.registry.organisationNamed(submitter)
+	id, found, err := record.HeldID(h.st.records.raw, key, holder)
 	if h.failed(err) || !found {
 		return key
 	}
@@ -106,7 +106,7 @@ func unfinished(u record.UnprovenKey) bool {
 // compromiseElsewhere validates a key's report of its compromise that changes no record that it names. It is accepted
 // if the key still has unproven uses to revoke.
 func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*outcome, error) {
-	u, err := val.fold.st.unprovenKey(key)
+	u, err := val.fold.st.records.unprovenKey(key)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*
 // One organisation cannot use up the limit maxBlocklisted to shield another's certificates. It has at most two
 // KeyRecords, which are far smaller than the limit, and the organisations' operator certificates are visited in turns.
 func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint64) ([]ledger.Run, error) {
-	u, err := f.st.unprovenKey(key)
+	u, err := f.st.records.unprovenKey(key)
 	if err != nil || len(u.Users) == 0 {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint
 		return nil, err
 	}
 	u.Blocklisted = true
-	f.st.put(record.KindUnprovenKey, key[:], u)
+	f.st.records.put(record.KindUnprovenKey, key[:], u)
 	return append(runs, more...), nil
 }
 
@@ -173,7 +173,7 @@ func (f *applier) blocklistRecord(id ledger.Hash, e ledger.Effects, at uint64) (
 	if e.Runs, refused = transition(k, affected, c, e.Authority); refused != nil {
 		return nil, size, nil // it is already blocklisted as compromised
 	}
-	f.applyChange(k, c, &e, at)
+	f.st.records.applyChange(k, c, &e, at)
 	followers, err := f.followDevice(c, &e, at)
 	return append(e.Runs, followers...), size, err
 }
@@ -192,7 +192,7 @@ func (f *applier) revokeInTurns(users []record.KeyUser, limit int, revoked recor
 				return nil, err
 			}
 			if cert.Status != ledger.Revoked {
-				runs = append(runs, f.setOperator(cert, revoked))
+				runs = append(runs, f.st.records.setOperator(cert, revoked))
 			}
 			users[i].Newest, limit, more = cert.Previous, limit-1, true
 		}

@@ -98,8 +98,8 @@ func (x *chain) wantStatus(want ledger.Status, indexes ...uint64) {
 	}
 }
 
-// admit admits an organisation whose only admin key is the named key.
-func (x *chain) admit(name, key string) {
+// admitWithKey admits an organisation whose only admin key is the named key.
+func admitWithKey(x *chain, name, key string) {
 	x.t.Helper()
 	o := ledger.Organisation{Name: name, LegalName: name, Roles: ledger.RoleVendor, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI(key)}, Profiles: []uint64{}}
 	x.wantState(x.decide(x.proposal(1, ledger.EncodeBody(ledger.OpOrganisation, o))), ledger.ProposalInForce)
@@ -123,7 +123,7 @@ func TestRivalCannotBlockKey(t *testing.T) {
 			index := x.wantAccepted(x.request("op-two", "", key, nil), serviceTwo)
 			x.wantAccepted(x.change(key, on(index, ledger.Revoke, ledger.KeyCompromise)), two)
 		},
-		"names it as an admin key": func(x *operatorChain) { x.admit("new-cells", name) },
+		"names it as an admin key": func(x *operatorChain) { admitWithKey(x.chain, "new-cells", name) },
 	}
 	uses := map[string]func(x *operatorChain){
 		"self-signed": func(x *operatorChain) {
@@ -168,7 +168,7 @@ func TestRivalCannotBlockKey(t *testing.T) {
 
 func TestLostAdminKeyStaysWithItsOwner(t *testing.T) {
 	x := startRivals(t)
-	x.admit("new-cells", "acme-cells/line-3")
+	admitWithKey(x.chain, "new-cells", "acme-cells/line-3")
 	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, lineOf(x.chain, x.org("acme-cells"), "acme-cells/line-3", x.namespaces("acme-cells")...)), acme)
 	replace := orgChange(x.chain, "new-cells", func(c *ledger.OrganisationChange) {
 		c.Admins, c.AdminM = []ledger.Admin{x.admin(x.org("new-cells"), "new-cells/admin-1")}, 1

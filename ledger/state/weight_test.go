@@ -29,7 +29,7 @@ func (f *issuerChecks) Issued(spki []byte, cert *profile.Certificate) bool {
 
 // costlyCA registers a P-521 CA of acme-cells. It returns the bodies that publish a certificate of that CA for ACME-1,
 // with a valid and with a wrong signature.
-func (x *chain) costlyCA() (valid, forged []byte) {
+func costlyCA(x *chain) (valid, forged []byte) {
 	key := testkit.Must(ca.GenerateKey(profile.P521, rand.Reader))
 	root := testkit.Must(x509.ParseCertificate(x.caOf("costly", 1, nil)))
 	root.PublicKey, root.SignatureAlgorithm = key.Public(), x509.ECDSAWithSHA512
@@ -48,7 +48,7 @@ func (x *chain) costlyCA() (valid, forged []byte) {
 }
 
 // declaring returns a transaction that declares the given weight.
-func (x *chain) declaring(weight uint64, bodies [][]byte, signers ...string) []byte {
+func declaring(x *chain, weight uint64, bodies [][]byte, signers ...string) []byte {
 	x.nonce++
 	return x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Weight: weight}, bodies, signers...)
 }
@@ -56,20 +56,20 @@ func (x *chain) declaring(weight uint64, bodies [][]byte, signers ...string) []b
 // TestCostlySignaturesCannotStallABlock lets a vendor send hundreds of wrong signatures of its P-521 CA.
 func TestCostlySignaturesCannotStallABlock(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	_, forged := x.costlyCA()
+	_, forged := costlyCA(x)
 	bodies, line := slices.Repeat([][]byte{forged}, 700), "acme-cells/line"
 	_, err := ledger.SignTx(ledger.Tx{Channel: x.c.Channel}, bodies, ledger.ForLedger, x.c.Signer(line))
 	if code, _ := reason.CodeOf(err); code != reason.TooLarge {
 		t.Errorf("declaring the true weight: %v", err)
 	}
-	full := func() []byte { return x.declaring(ledger.MaxWeight, bodies[:1], line) }
+	full := func() []byte { return declaring(x, ledger.MaxWeight, bodies[:1], line) }
 	_, _, err = x.c.Block(x.head.Channel(), x.now, 1, full(), full())
 	if code, _ := reason.CodeOf(err); code != reason.TooLarge {
 		t.Errorf("a block of two transactions at the limit: %v", err)
 	}
 
 	counted, parent := &issuerChecks{Facts: facts}, x.head
-	e := testkit.Must(state.Execute(parent, x.next(x.declaring(ledger.MaxWeight, bodies, line)), counted))
+	e := testkit.Must(state.Execute(parent, x.next(declaring(x, ledger.MaxWeight, bodies, line)), counted))
 	paid := ledger.MaxWeight / profile.P521.Algorithm().Cost
 	if counted.count != paid {
 		t.Errorf("execution verified %d signatures, want %d", counted.count, paid)
@@ -92,7 +92,7 @@ func TestCostlySignaturesCannotStallABlock(t *testing.T) {
 func TestDeclaredWeightIsCharged(t *testing.T) {
 	charge := func(weight uint64) uint64 {
 		x := start(t, 1, plenty, nil)
-		x.block(x.declaring(weight, [][]byte{ledgertest.Publish(x.c.Device("OTHER-1", dns, 0))}, "acme-cells/line"))
+		x.block(declaring(x, weight, [][]byte{ledgertest.Publish(x.c.Device("OTHER-1", dns, 0))}, "acme-cells/line"))
 		_, _, _, used := x.lineAccount()
 		return used
 	}
@@ -104,7 +104,7 @@ func TestDeclaredWeightIsCharged(t *testing.T) {
 // TestUndeclaredSignaturesAuthenticateNothing covers the signatures that are verified before the first operation.
 func TestUndeclaredSignaturesAuthenticateNothing(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	valid, _ := x.costlyCA()
+	valid, _ := costlyCA(x)
 	manifest := ledger.Manifest{LineKey: x.c.Signer("acme-cells/line").KeyID(), Alg: ledger.AlgES384,
 		Signature: make([]byte, 96)}
 	for signer, body := range map[string][]byte{
@@ -112,7 +112,7 @@ func TestUndeclaredSignaturesAuthenticateNothing(t *testing.T) {
 		"acme-cells/line": ledger.EncodeBody(ledger.OpBatch, manifest),
 	} {
 		counted := &issuerChecks{Facts: facts}
-		b := x.next(x.declaring(ledger.Weight(body)-1, [][]byte{body}, signer))
+		b := x.next(declaring(x, ledger.Weight(body)-1, [][]byte{body}, signer))
 		e := testkit.Must(state.Execute(x.head, b, counted))
 		if len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.WeightExceeded || counted.count > 0 {
 			t.Errorf("%s: refused %v after %d verifications", signer, e.Refused, counted.count)
@@ -128,7 +128,7 @@ func TestAuditorAcceptsARefusalThatNeedsUnknownBodies(t *testing.T) {
 	for i, prefix := range []string{"ACME-", "OTHER-", "ACME-"} {
 		bodies = append(bodies, ledgertest.Publish(x.c.Device(fmt.Sprint(prefix, i), dns, 0)))
 	}
-	e := testkit.Must(state.Execute(x.head, x.next(x.declaring(2, bodies, "acme-cells/line")), facts))
+	e := testkit.Must(state.Execute(x.head, x.next(declaring(x, 2, bodies, "acme-cells/line")), facts))
 	expect(t, e.Results[0].Verdicts[0], reason.Accepted)
 	expect(t, e.Results[0].Verdicts[2], reason.WeightExceeded)
 	known := map[ledger.Hash][]byte{ledger.Sum(bodies[2]): bodies[2]}

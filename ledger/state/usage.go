@@ -1,0 +1,157 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+)
+
+// A usage record counts what a key, a batch or an organisation has published, and tracks the runs of its log entries.
+
+// usage returns a usage record, with its daily counts reset if it is from another day.
+func (l *layer) usage(key []byte, day uint32) (record.Usage, error) {
+	u, ok := l.pendingUsage(key)
+	if !ok {
+		var err error
+		if u, err = l.storedUsage(key); err != nil {
+			return u, err
+		}
+	}
+	if u.Day != day {
+		u.Day, u.Published, u.Suspended, u.Work = day, 0, 0, 0
+	}
+	return u, nil
+}
+
+// currentUsage returns an endorser's usage record, including the changes of the current block.
+func (l *layer) currentUsage(endorser []byte) (record.Usage, error) {
+	if u, ok := l.pendingUsage(endorser); ok {
+		return u, nil
+	}
+	return l.storedUsage(endorser)
+}
+
+// storedUsage returns a usage record as it was before the current block.
+func (l *layer) storedUsage(key []byte) (u record.Usage, err error) {
+	_, err = l.get(record.KindUsage, key, &u)
+	return u, err
+}
+
+// pendingUsage returns a usage record if the current block, or a fork within it, has changed it.
+func (l *layer) pendingUsage(key []byte) (record.Usage, bool) {
+	for ; l != nil && l.counts != nil; l = l.parent {
+		if u := l.counts[string(key)]; u != nil {
+			return *u, true
+		}
+	}
+	return record.Usage{}, false
+}
+
+// setUsage buffers a usage record until the block ends. Every publication changes two of them, so each is encoded only
+// once per block.
+func (l *layer) setUsage(key []byte, u record.Usage) {
+	own := l.counts[string(key)]
+	if own == nil {
+		own = new(record.Usage)
+		l.counts[string(key)] = own
+	}
+	*own = u
+}
+
+// writeCounts writes the buffered usage records at the end of a block.
+func (l *layer) writeCounts() {
+	for key, u := range l.counts {
+		l.put(record.KindUsage, []byte(key), *u)
+	}
+	l.counts = nil
+}
+
+// count counts the publication at a log index against the quotas of keys or organisations. The first is its endorser.
+func (l *layer) count(counted [][]byte, now ledger.Millis, at uint64) error {
+	for i, key := range counted {
+		u, err := l.usage(key, now.Day())
+		if err != nil {
+			return err
+		}
+		u.Published, u.Total = u.Published+1, u.Total+1
+		if i == 0 {
+			l.recordEndorsement(key, &u, at)
+		}
+		l.setUsage(key, u)
+	}
+	return nil
+}
+
+// recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.
+func (l *layer) recordEndorsement(endorser []byte, u *record.Usage, at uint64) {
+	if u.Count > 0 && u.First+u.Count == at {
+		u.Count++
+		return
+	}
+	if u.Count > 0 {
+		l.put(record.KindRun, record.RunKey(endorser, u.Runs), record.EndorsedRun{First: u.First, Count: u.Count})
+		u.Runs++
+	}
+	u.First, u.Count = at, 1
+}
+
+// runs returns an endorser's runs from the log index from on, newest first.
+func (l *layer) runs(endorser []byte, from uint64) ([]record.EndorsedRun, error) {
+	u, err := l.currentUsage(endorser)
+	if err != nil || u.Count == 0 {
+		return nil, err
+	}
+	var out []record.EndorsedRun
+	for n := u.Runs; ; n-- {
+		r, err := l.run(endorser, &u, n)
+		if err != nil {
+			return nil, err
+		}
+		if r.First+r.Count <= from {
+			return out, nil
+		}
+		if r.First < from {
+			r.First, r.Count = from, r.First+r.Count-from
+		}
+		out = append(out, r)
+		if n == 0 || r.First == from {
+			return out, nil
+		}
+	}
+}
+
+// run returns an endorser's run number n.
+func (l *layer) run(endorser []byte, u *record.Usage, n uint64) (record.EndorsedRun, error) {
+	r := record.EndorsedRun{First: u.First, Count: u.Count}
+	if n == u.Runs {
+		return r, nil
+	}
+	found, err := l.get(record.KindRun, record.RunKey(endorser, n), &r)
+	if err == nil && !found {
+		err = fmt.Errorf("the record of run %d of %x is missing", n, endorser)
+	}
+	return r, err
+}
+
+// firstEndorsedFrom returns the endorser's first entry at or after from, by binary search.
+func (l *layer) firstEndorsedFrom(endorser []byte, u *record.Usage, from uint64) (index uint64, ok bool, err error) {
+	if u.First+u.Count <= from {
+		return 0, false, nil
+	}
+	low, high := uint64(0), u.Runs
+	for low < high {
+		middle := low + (high-low)/2
+		r, err := l.run(endorser, u, middle)
+		switch {
+		case err != nil:
+			return 0, false, err
+		case r.First+r.Count > from:
+			high = middle
+		default:
+			low = middle + 1
+		}
+	}
+	r, err := l.run(endorser, u, low)
+	return max(r.First, from), err == nil, err
+}
