@@ -60,7 +60,7 @@ func TestStateEquality(t *testing.T) {
 }
 
 // variedSeed is a seed whose history reaches everything that covers requires. Other seeds need not.
-const variedSeed = 1
+const variedSeed = 2
 
 // TestRandomHistoryCoverage checks that the generator of random histories reaches all the cases that matter, for one
 // seed.
