@@ -350,7 +350,7 @@ func (c *cluster) stopAndCheck() {
 			c.t.Errorf("%s has evidence against an honest member: %v %v", p.name, names, err)
 		}
 	}
-	f := &memberdir.DirectoryCheck{Dir: c.dir, Deep: true}
+	f := &memberdir.DirectoryCheck{Dir: c.dir}
 	if err := f.Check(); err != nil {
 		c.t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func TestCommands(t *testing.T) {
 		if w == nil {
 			return
 		}
-		if out, err := exec.Command(binary, "node", "check", "--deep", w.Dir).CombinedOutput(); err != nil {
+		if out, err := exec.Command(binary, "node", "check", w.Dir).CombinedOutput(); err != nil {
 			t.Errorf("quorate node check: %v\n%s", err, out)
 		}
 	})

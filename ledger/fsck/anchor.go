@@ -169,7 +169,8 @@ func (c *checker) comparePublished() {
 	switch {
 	case c.file.Size > size || len(c.final.Checkpoint) == 0:
 		// The file is written after the batch is durable, so no crash explains this.
-		c.differs(c.index.newestLog(), "the index ends at size %d, before the published checkpoint of size %d: its last records are lost",
+		c.differs(layout.Index,
+			"the index ends at size %d, before the published checkpoint of size %d: its last records are lost",
 			c.final.Size, c.file.Size)
 	case c.file.Size == size && c.file.Root != c.want.root:
 		c.differs(checkpointOf(c.newest), "has a different root from %s", c.want.by)
@@ -311,11 +312,4 @@ func (c *checker) compareMemory() {
 		c.differs(layout.Signer, "height %d with header %x was signed at size %d; the log has height %d with header %x there",
 			m.Height, m.Header, m.Size, b.height, b.header)
 	}
-}
-
-func (i *index) newestLog() string {
-	if i == nil || i.newest == "" {
-		return layout.Index
-	}
-	return path.Join(layout.Index, i.newest)
 }

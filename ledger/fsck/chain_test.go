@@ -108,10 +108,8 @@ func TestBlockConsistency(t *testing.T) {
 	if len(l.genesis) != 14 || len(l.entries) != 6 {
 		t.Fatalf("%d and %d entries", len(l.genesis), len(l.entries))
 	}
-	for _, deep := range []bool{false, true} {
-		if got := fsck.FoldBlocks(deep, l.genesis, l.genesis, l.entries, l.whole); len(got) > 0 {
-			t.Errorf("%v", got)
-		}
+	if got := fsck.FoldBlocks(l.genesis, l.genesis, l.entries, l.whole); len(got) > 0 {
+		t.Errorf("%v", got)
 	}
 	block := l.c.Key("ca-a/block")
 	same := func(*ledger.Header) {}
@@ -121,43 +119,43 @@ func TestBlockConsistency(t *testing.T) {
 		change func(e *ledger.Entry)
 		want   string
 	}{
-		{"another key signs the header", 5, func(e *ledger.Entry) { resign(e, l.c.Key("ca-a/log"), same) }, "no member's block key"},
-		{"another proposer", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Proposer[0]++ }) }, "no member's block key"},
-		{"another payload", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Payload[0]++ }) }, "the header's payload hash"},
-		{"another unlogged transaction", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].EntryHash[0]++ }, "the header's payload hash"},
-		{"an unlogged transaction elsewhere", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].Position = 7 }, "the header's payload hash"},
-		{"an unlogged transaction twice", 5, func(e *ledger.Entry) { e.Epoch.Unlogged = append(e.Epoch.Unlogged, e.Epoch.Unlogged[0]) }, "out of order"},
+		{"another key signs the header", 5, func(e *ledger.Entry) { resign(e, l.c.Key("ca-a/log"), same) }, "header-unsigned"},
+		{"another proposer", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Proposer[0]++ }) }, "header-unsigned"},
+		{"another payload", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Payload[0]++ }) }, "the payload hash"},
+		{"another unlogged transaction", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].EntryHash[0]++ }, "the payload hash"},
+		{"an unlogged transaction elsewhere", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].Position = 7 }, "out of place"},
+		{"an unlogged transaction twice", 5, func(e *ledger.Entry) { e.Epoch.Unlogged = append(e.Epoch.Unlogged, e.Epoch.Unlogged[0]) }, "out of place"},
 		{"an unlogged transaction that is not in the block", 5, func(e *ledger.Entry) {
 			e.Epoch.Unlogged = append(e.Epoch.Unlogged, ledger.Unlogged{Position: 9})
-		}, "the header's payload hash"},
+		}, "out of place"},
 		{"another previous header", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Previous[0]++ }) }, "cannot be applied"},
 		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) }, "cannot be applied"},
-		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) }, "different time from its block"},
+		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) }, "is not after the previous"},
 		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) }, "cannot be applied"},
 		{"another status root", 5, func(e *ledger.Entry) { e.Epoch.StatusRoot[0]++ }, "cannot be applied"},
-		{"another body", 1, func(e *ledger.Entry) { e.Op.Body = ledgertest.Publish(l.c.Device("ACME-77", "acme-cells.example", 0)) }, "not the one that was signed"},
-		{"another position", 1, func(e *ledger.Entry) { e.Op.Position = 1 }, "want operation 0"},
-		{"another transaction", 1, func(e *ledger.Entry) { e.Op.Tx = 16 }, "want operation 0"},
-		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "different time from its block"},
-		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.ProtocolVersion++ }, "different protocol version"},
-		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "is not the operation that entry 14 says"},
-		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay }, "operation without its transaction"},
-		{"an extra verdict", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "has 3 results for 2 operations"},
+		{"another body", 1, func(e *ledger.Entry) { e.Op.Body = ledgertest.Publish(l.c.Device("ACME-77", "acme-cells.example", 0)) }, "not the operation that was signed"},
+		{"another position", 1, func(e *ledger.Entry) { e.Op.Position = 1 }, "is out of place"},
+		{"another transaction", 1, func(e *ledger.Entry) { e.Op.Tx = 16 }, "is out of place"},
+		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "its time differs"},
+		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.ProtocolVersion++ }, "wrong protocol version"},
+		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "operations of entry 14 are missing"},
+		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay }, "is out of place"},
+		{"an extra verdict", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "3 results for 2 operations"},
 		{"neither all nor nothing", 2, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.AlreadyPublished }, "all-or-nothing"},
 		{"an epoch that claims another first entry", 5, func(e *ledger.Entry) { e.Epoch.First++ }, "cannot be applied"},
 	} {
-		got := fsck.FoldBlocks(false, l.genesis, l.genesis, l.mutate(t, x.entry, x.change))
+		got := fsck.FoldBlocks(l.genesis, l.genesis, l.mutate(t, x.entry, x.change))
 		if len(got) == 0 || !strings.Contains(got[0].What, x.want) {
 			t.Errorf("%s: %v", x.name, got)
 		}
 	}
-	if got := fsck.FoldBlocks(false, ledgerGenesis(t, 12), l.genesis); len(got) != 1 || !strings.Contains(got[0].What, "does not match genesis.block") {
+	if got := fsck.FoldBlocks(ledgerGenesis(t, 12), l.genesis); len(got) != 1 || !strings.Contains(got[0].What, "does not match genesis.block") {
 		t.Errorf("another genesis: %v", got)
 	}
-	if got := fsck.FoldBlocks(false, nil, l.genesis, l.entries[:3]); len(got) != 1 || !strings.Contains(got[0].What, "inside the block") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries[:3]); len(got) != 1 || !strings.Contains(got[0].What, "inside the block") {
 		t.Errorf("half a block: %v", got)
 	}
-	if got := fsck.FoldBlocks(false, nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 || !strings.Contains(got[0].What, "is malformed") {
+	if got := fsck.FoldBlocks(nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 || !strings.Contains(got[0].What, "is malformed") {
 		t.Errorf("no entry: %v", got)
 	}
 }
@@ -174,8 +172,8 @@ func ledgerGenesis(t *testing.T, seed uint64) [][]byte {
 	return x.Entries
 }
 
-// TestDeepCheck checks that the deep check verifies signatures and revalidates operations.
-func TestDeepCheck(t *testing.T) {
+// TestRevalidation checks that fsck verifies signatures and revalidates operations.
+func TestRevalidation(t *testing.T) {
 	l := makeLog(t)
 	// forge corrupts a transaction's signature, and recomputes all hashes so that the block is otherwise consistent.
 	forge := func(entries [][]byte, i int) [][]byte {
@@ -205,13 +203,10 @@ func TestDeepCheck(t *testing.T) {
 		return out
 	}
 	bad := forge(l.entries, 3)
-	if got := fsck.FoldBlocks(false, nil, l.genesis, bad); len(got) > 0 {
-		t.Fatalf("the shallow check detected the forgery: %v", got)
-	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
+	if got := fsck.FoldBlocks(nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
 		t.Errorf("%v", got)
 	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, l.entries, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 	// These effects differ from those that validation gives.
@@ -223,10 +218,7 @@ func TestDeepCheck(t *testing.T) {
 	e.Op.Effects.Protection = &two
 	whole := slices.Clone(l.whole)
 	whole[1] = e.Op.Encode()
-	if got := fsck.FoldBlocks(false, nil, l.genesis, l.entries, whole); len(got) > 0 {
-		t.Fatalf("%v", got)
-	}
-	if got := fsck.FoldBlocks(true, nil, l.genesis, l.entries, whole); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, whole); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 }

@@ -32,6 +32,7 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 	if err := node.Init(nodetest.Config(c, mem, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
+	d := newDir(c, mem)
 	notes := map[string]int{}
 	hook := &ledgertest.HookFS{FS: mem}
 	hook.Before = func(op ledgertest.Op) error {
@@ -39,8 +40,8 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 			return nil
 		}
 		for _, kept := range []int{0, 100, rng.IntN(100)} {
-			d := dir{c, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})}
-			findings, _ := d.check(t, false)
+			d.fs = mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
+			findings, _ := d.check(t)
 			if fsck.Differs(findings) && !opens(d.fs) {
 				// Pebble itself does not survive if only one of two names in the same directory sync is lost.
 				notes["index lost by Pebble"]++
@@ -73,7 +74,7 @@ func opens(fs vfs.FS) bool {
 // copy returns a copy of the directory.
 func (d dir) copy(t testing.TB) dir {
 	t.Helper()
-	out := dir{d.c, vfs.NewMem()}
+	out := newDir(d.c, vfs.NewMem())
 	for name, data := range contents(t, d.fs, "node") {
 		put(t, out.fs, name, data)
 	}
@@ -82,7 +83,7 @@ func (d dir) copy(t testing.TB) dir {
 
 // TestMixedFiles checks that fsck detects files that are each valid but do not belong together.
 func TestMixedFiles(t *testing.T) {
-	d := dir{ledgertest.Bootstrap(7, 1), vfs.NewMem()}
+	d := newDir(ledgertest.Bootstrap(7, 1), vfs.NewMem())
 	if err := node.Init(nodetest.Config(d.c, d.fs, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestMixedFiles(t *testing.T) {
 	run(t, d.c, d.fs, clock, work[3:])
 	before, after := contents(t, old.fs, "node"), contents(t, d.fs, "node")
 	mix := func(from map[string][]byte, prefix string) dir {
-		out := dir{d.c, vfs.NewMem()}
+		out := newDir(d.c, vfs.NewMem())
 		for name, data := range after {
 			if !strings.HasPrefix(name, "node/"+prefix) {
 				put(t, out.fs, name, data)
@@ -107,31 +108,31 @@ func TestMixedFiles(t *testing.T) {
 		}
 		return out
 	}
-	for prefix, want := range map[string]string{"index/": "index/", "log/0/edge": "log/0/edge", "log/0/tile/": "log/0/tile/0/000"} {
+	for prefix, want := range map[string]string{"index/": "index", "log/0/edge": "log/0/edge", "log/0/tile/": "log/0/tile/0/000"} {
 		from := before
 		if prefix == "log/0/tile/" {
 			from = nil
 		}
-		findings, _ := mix(from, prefix).check(t, false)
+		findings, _ := mix(from, prefix).check(t)
 		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool { return !f.Note && strings.HasPrefix(f.Path, want) }) {
 			t.Errorf("%s of an earlier day: %v", prefix, findings)
 		}
 	}
 	// An older checkpoint is only a note, because the next start rewrites it. An older signer memory cannot be detected
 	// from the files.
-	findings, _ := mix(before, "log/0/checkpoint").check(t, false)
+	findings, _ := mix(before, "log/0/checkpoint").check(t)
 	if len(findings) != 1 || findings[0].Path != "log/0/checkpoint" || !findings[0].Note {
 		t.Errorf("checkpoint of an earlier day: %v", findings)
 	}
 	// Replace each file in turn with that of another consortium.
-	other := dir{ledgertest.Bootstrap(9, 1), vfs.NewMem()}
+	other := newDir(ledgertest.Bootstrap(9, 1), vfs.NewMem())
 	if err := node.Init(nodetest.Config(other.c, other.fs, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
 	run(t, other.c, other.fs, &ledgertest.Clock{}, workload(other.c))
 	foreign := contents(t, other.fs, "node")
 	for _, name := range []string{"genesis.block", "signer", "log/0/checkpoint", "log/0/edge", "index/"} {
-		findings, _ := mix(foreign, name).check(t, false)
+		findings, _ := mix(foreign, name).check(t)
 		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool {
 			return !f.Note && strings.HasPrefix(f.Path, name[:5]) || !f.Note && name == "genesis.block"
 		}) {
@@ -168,7 +169,7 @@ func TestSignerMemory(t *testing.T) {
 		if _, err := s.Sign(commit.Sign{Statement: st, Key: s.VKeys()[0]}); err != nil {
 			t.Fatal(err)
 		}
-		findings, _ := d.check(t, false)
+		findings, _ := d.check(t)
 		if name == "" {
 			if len(findings) > 0 {
 				t.Error(findings)
@@ -202,7 +203,7 @@ func TestTemporaryFilesAreNotes(t *testing.T) {
 	for _, name := range []string{layout.Signer, layout.Rejoin, layout.Diverged, layout.Opened} {
 		put(t, d.fs, "node/"+name+layout.Temporary, []byte("half"))
 	}
-	got, _ := d.check(t, false)
+	got, _ := d.check(t)
 	if len(got) != 4 || slices.ContainsFunc(got, func(f fsck.Finding) bool { return !f.Note }) {
 		t.Error(got)
 	}

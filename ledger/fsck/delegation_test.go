@@ -49,7 +49,7 @@ func TestDelegationFiles(t *testing.T) {
 		{name + layout.Temporary, sound[:9], "left over from a crash", true},
 	} {
 		put(t, d.fs, "node/"+c.name, c.data)
-		findings, _ := d.check(t, false)
+		findings, _ := d.check(t)
 		if c.want == "" && len(findings) > 0 || c.want != "" && (len(findings) != 1 || findings[0].Note != c.note || findings[0].Path != c.name || !strings.Contains(findings[0].What, c.want)) {
 			t.Errorf("%s, want %q: %v", c.name, c.want, findings)
 		}

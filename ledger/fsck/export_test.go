@@ -5,12 +5,16 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
+// CheckWith is like Check, but takes the facts in place of the engines.
+func CheckWith(cfg Config, facts state.Facts) ([]Finding, Summary, error) { return check(cfg, facts) }
+
 // FoldBlocks checks a series of blocks. The genesis argument has the entries of the genesis block, or is nil.
-func FoldBlocks(deep bool, genesis [][]byte, blocks ...[][]byte) []Finding {
-	c := &checker{cfg: Config{Deep: deep}, genesis: genesis}
+func FoldBlocks(genesis [][]byte, blocks ...[][]byte) []Finding {
+	c := &checker{facts: state.Direct{}, genesis: genesis}
 	c.tree = &tree{c: c}
 	c.chain = newChain(c)
 	for _, b := range blocks {
@@ -43,7 +47,7 @@ func Fatal() { quiet{}.Fatalf("") }
 // CompareLogs compares checkpoint files with the logs that the blocks open. If missing is set, the newest log has no
 // file.
 func CompareLogs(newest uint64, missing bool, sealed []*tlog.Verified, blocks ...[][]byte) []Finding {
-	c := &checker{folded: true, newest: newest, missing: missing, sealed: sealed}
+	c := &checker{facts: state.Direct{}, folded: true, newest: newest, missing: missing, sealed: sealed}
 	c.foldBlocks(blocks)
 	c.compareLogs()
 	return append(c.chain.findings, c.findings...)
@@ -51,7 +55,7 @@ func CompareLogs(newest uint64, missing bool, sealed []*tlog.Verified, blocks ..
 
 // CompareLeftOut compares a member's signer memory and opening with the logs that the blocks open.
 func CompareLeftOut(memory *commit.Signed, o *ledger.Opening, blocks ...[][]byte) []Finding {
-	c := &checker{folded: true, newest: memory.Log, memory: memory}
+	c := &checker{facts: state.Direct{}, folded: true, newest: memory.Log, memory: memory}
 	c.foldBlocks(blocks)
 	c.compareMemory()
 	c.startsElsewhere(o)

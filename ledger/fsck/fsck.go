@@ -1,7 +1,6 @@
-// Package fsck checks the data directory of a stopped node, independently of the code that wrote it. It rebuilds the
-// header chain, the state and the status chunks from the tiles alone. It then compares them with the index, the
-// cosigned checkpoints, the signer memory and the orderer's segments. It reports differences and repairs nothing. See
-// DESIGN.md in this directory.
+// Package fsck checks the data directory of a stopped node. It validates every block in the tiles again, with
+// state.Revalidate. It then compares the resulting root and records with the cosigned checkpoints, the index and the
+// signer memory. It reports differences and repairs nothing. See DESIGN.md in this directory.
 //
 // The package must never write, and must not import ledger/node. It keeps the whole state in memory, which takes about
 // 2 KiB per certificate.
@@ -37,9 +36,6 @@ type Config struct {
 	Member string // the member's name
 	// Engines run admission rules and contracts. They are required.
 	Engines state.Engines
-	// Deep also verifies the signatures of every transaction, and validates every block again. It takes about 0.2 ms
-	// per certificate.
-	Deep bool
 }
 
 // Finding is a problem in one file. If Note is set, it is harmless, such as a leftover from a crash that the next start
@@ -64,7 +60,6 @@ type Summary struct {
 	Root         ledger.Hash
 	Certificates uint64
 	Records      uint64 // index records that were compared
-	Validated    uint64 // blocks that were validated again (Deep only)
 	Genesis      []byte // the genesis block, if it is valid
 	// Sets lists the member sets in the index, oldest first, if their signatures link them to genesis. It is empty if
 	// the members never changed.
@@ -79,6 +74,7 @@ func Differs(findings []Finding) bool {
 type checker struct {
 	cfg      Config
 	fs       vfs.FS
+	facts    state.Facts
 	findings []Finding
 	sum      Summary
 	files    map[string]int64 // size of every file, by relative path
@@ -117,7 +113,11 @@ func Check(cfg Config) ([]Finding, Summary, error) {
 	if err := cfg.Engines.Check(); err != nil {
 		return nil, Summary{}, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
-	c := &checker{cfg: cfg, fs: readOnly{cfg.FS}, files: map[string]int64{}}
+	return check(cfg, state.Direct(cfg.Engines))
+}
+
+func check(cfg Config, facts state.Facts) ([]Finding, Summary, error) {
+	c := &checker{cfg: cfg, facts: facts, fs: readOnly{cfg.FS}, files: map[string]int64{}}
 	if _, err := c.fs.Stat(cfg.Dir); err != nil {
 		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
@@ -141,7 +141,6 @@ func Check(cfg Config) ([]Finding, Summary, error) {
 	}
 	c.checkFinal()
 	c.compareRecords()
-	c.checkIndexFiles()
 	c.checkOrderer()
 	c.checkOpened()
 	c.compareMemory()
@@ -209,57 +208,33 @@ func (c *checker) read(name string, limit int64) ([]byte, bool) {
 	return data, true
 }
 
-// checkGenesis validates the genesis block. If the block is invalid, it takes the members from block 0 of the log, so
-// that the other checks can still run.
+// checkGenesis reads the genesis block. If it is invalid, the members are unknown, so no checkpoint is verified.
 func (c *checker) checkGenesis() {
 	raw, ok := c.read(layout.Genesis, ledger.MaxBlock)
-	if ok {
-		b, err := ledger.ParseBlock(raw)
-		if err == nil {
-			var x *state.Executed
-			if x, err = state.Execute(state.Empty(records{}), b, state.Direct{}); err == nil {
-				c.genesis = x.Entries
-				c.sum.Genesis = raw
-				c.trust(x.State)
-			}
-		}
-		if err != nil {
-			c.differs(layout.Genesis, "is invalid: %v", err)
-		}
-	}
-	if c.members == nil {
-		if st := c.firstBlock(); st != nil {
-			c.trust(st)
-		}
-	}
-}
-
-func (c *checker) trust(st *state.State) {
-	members, err := st.Members()
-	if err != nil {
+	if !ok {
 		return
 	}
-	c.channel, c.members, c.policies = st.Channel().Channel, members, []*tlog.Policy{members.Policy(0)}
+	if err := c.trust(raw); err != nil {
+		c.differs(layout.Genesis, "is invalid: %v", err)
+	}
 }
 
-// firstBlock replays block 0 of the log and returns the resulting state, or nil if that fails.
-func (c *checker) firstBlock() *state.State {
-	var entries [][]byte
-	bundle := tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}
-	if data, err := durablefs.Read(c.fs, c.path(path.Join(layout.Log(0), bundle.Path())), maxBundle); err == nil {
-		entries, _ = tlog.SplitBundle(data)
-	} else if data, err := durablefs.Read(c.fs, c.path(path.Join(layout.Log(0), layout.Edge)), maxBundle); err == nil && len(data) >= layout.EdgeHeader {
-		entries, _ = splitEdge(data)
+// trust validates a genesis block, and takes the channel and its first members from it.
+func (c *checker) trust(genesis []byte) error {
+	b, err := ledger.ParseBlock(genesis)
+	if err != nil {
+		return err
 	}
-	for i, raw := range entries {
-		if e, err := ledger.ParseEntry(raw); err == nil && e.Epoch != nil {
-			st, err := state.Fold(state.Empty(records{}), entries[:i+1])
-			if err != nil {
-				return nil
-			}
-			return st
-		}
+	x, err := state.Execute(state.Empty(records{}), b, c.facts)
+	if err != nil {
+		return err
 	}
+	members, err := x.State.Members()
+	if err != nil {
+		return err
+	}
+	c.genesis, c.sum.Genesis = x.Entries, genesis
+	c.channel, c.members, c.policies = x.State.Channel().Channel, members, []*tlog.Policy{members.Policy(0)}
 	return nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies"
 )
 
@@ -55,8 +56,9 @@ func workload(c *ledgertest.Consortium) []nodetest.Submission {
 // A dir is a closed node directory in memory. It is built once, in two runs, so that the index has both a table and a
 // log.
 type dir struct {
-	c  *ledgertest.Consortium
-	fs *vfs.MemFS
+	c     *ledgertest.Consortium
+	fs    *vfs.MemFS
+	facts examineOnce
 }
 
 func run(t testing.TB, c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock, work []nodetest.Submission) {
@@ -76,7 +78,7 @@ func run(t testing.TB, c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Cl
 
 func build(t testing.TB) dir {
 	t.Helper()
-	d := dir{ledgertest.Bootstrap(7, 1), vfs.NewMem()}
+	d := newDir(ledgertest.Bootstrap(7, 1), vfs.NewMem())
 	if err := node.Init(nodetest.Config(d.c, d.fs, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
@@ -88,10 +90,26 @@ func build(t testing.TB) dir {
 	return d
 }
 
-func (d dir) check(t testing.TB, deep bool) ([]fsck.Finding, fsck.Summary) {
+// examineOnce verifies each certificate once, because the tests check the same log thousands of times.
+type examineOnce struct {
+	state.Direct
+	examined map[ledger.Hash]*state.Examined
+}
+
+func (f examineOnce) Operation(digest ledger.Hash, body []byte) *state.Examined {
+	if f.examined[digest] == nil {
+		f.examined[digest] = state.Examine(body)
+	}
+	return f.examined[digest]
+}
+
+func newDir(c *ledgertest.Consortium, fs *vfs.MemFS) dir {
+	return dir{c: c, fs: fs, facts: examineOnce{examined: map[ledger.Hash]*state.Examined{}}}
+}
+
+func (d dir) check(t testing.TB) ([]fsck.Finding, fsck.Summary) {
 	t.Helper()
-	findings, sum, err := fsck.Check(fsck.Config{FS: d.fs, Dir: "node", Engines: policies.NewEngines(),
-		Member: "ca-a", Deep: deep})
+	findings, sum, err := fsck.CheckWith(fsck.Config{FS: d.fs, Dir: "node", Member: "ca-a"}, d.facts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,14 +171,12 @@ func reports(findings []fsck.Finding, name string) bool {
 func TestCleanDirectory(t *testing.T) {
 	d := build(t)
 	before := contents(t, d.fs, "node")
-	for _, deep := range []bool{false, true} {
-		findings, sum := d.check(t, deep)
-		if len(findings) > 0 {
-			t.Errorf("deep %v: %v", deep, findings)
-		}
-		if sum.Height != 8 || sum.Certificates != 242 || sum.Size < 256 || sum.Records == 0 || (sum.Validated > 0) != deep {
-			t.Errorf("%+v", sum)
-		}
+	findings, sum := d.check(t)
+	if len(findings) > 0 {
+		t.Error(findings)
+	}
+	if sum.Height != 8 || sum.Certificates != 242 || sum.Size < 256 || sum.Records == 0 {
+		t.Errorf("%+v", sum)
 	}
 	after := contents(t, d.fs, "node")
 	if len(before) != len(after) {
@@ -176,15 +192,15 @@ func TestCleanDirectory(t *testing.T) {
 }
 
 func TestDirectoryAfterBootstrap(t *testing.T) {
-	d := dir{ledgertest.Bootstrap(8, 1), vfs.NewMem()}
+	d := newDir(ledgertest.Bootstrap(8, 1), vfs.NewMem())
 	if err := node.Init(nodetest.Config(d.c, d.fs, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
-	if findings, sum := d.check(t, true); len(findings) > 0 || sum.Records == 0 {
+	if findings, sum := d.check(t); len(findings) > 0 || sum.Records == 0 {
 		t.Errorf("%v %+v", findings, sum)
 	}
 	put(t, d.fs, "node/log/0/edge", contents(t, d.fs, "node")["node/log/0/edge"][:100])
-	if findings, _ := d.check(t, false); !reports(findings, "log/0/edge") {
+	if findings, _ := d.check(t); !reports(findings, "log/0/edge") {
 		t.Errorf("%v", findings)
 	}
 }
@@ -202,7 +218,7 @@ func TestDirectoryInUse(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if findings, _ := d.check(t, false); fsck.Differs(findings) {
+	if findings, _ := d.check(t); fsck.Differs(findings) {
 		t.Error(findings)
 	}
 }
@@ -229,7 +245,7 @@ func (d dir) flips(t *testing.T, name string, data []byte, sample int, verify fu
 		bad := slices.Clone(data)
 		bad[bit/8] ^= 1 << (bit % 8)
 		put(t, d.fs, name, bad)
-		findings, sum := d.check(t, false)
+		findings, sum := d.check(t)
 		verify(bit, findings, sum)
 	}
 	put(t, d.fs, name, data)
@@ -269,7 +285,7 @@ func TestFlippedBit(t *testing.T) {
 			t.Errorf("no %s was tried: %v", k, kinds)
 		}
 	}
-	if findings, _ := d.check(t, false); len(findings) > 0 {
+	if findings, _ := d.check(t); len(findings) > 0 {
 		t.Error(findings)
 	}
 }
@@ -285,20 +301,20 @@ func TestMissingOrUnexpectedFile(t *testing.T) {
 		if err := d.fs.Remove(name); err != nil {
 			t.Fatal(err)
 		}
-		if findings, _ := d.check(t, false); !reports(findings, rel) {
+		if findings, _ := d.check(t); !reports(findings, rel) {
 			t.Errorf("%s is missing: %v", rel, findings)
 		}
 		put(t, d.fs, name, data[:len(data)/2])
-		if findings, _ := d.check(t, false); !reports(findings, rel) {
+		if findings, _ := d.check(t); !reports(findings, rel) {
 			t.Errorf("%s is truncated: %v", rel, findings)
 		}
 		put(t, d.fs, name, data)
 	}
 	for name, note := range map[string]bool{"x": false, "log/0/tile/0/001": true, "log/0/tile/entries/002": true, "log/0/tile/0/001.p/3": false,
 		"log/0/tile/1/000": true, "log/1/edge": false, "signer.tmp": true, "log/0/edge.tmp": true, "x.tmp": false, "orderer/x": false,
-		"orderer/1-1.blocks": false, "index/x": false, "log/0/tile/0/000.tmp": true} {
+		"orderer/1-1.blocks": false, "log/0/tile/0/000.tmp": true} {
 		put(t, d.fs, "node/"+name, []byte("x"))
-		findings, _ := d.check(t, false)
+		findings, _ := d.check(t)
 		if len(findings) != 1 || findings[0].Path != name || findings[0].Note != note {
 			t.Errorf("%s is unexpected: %v", name, findings)
 		}
@@ -307,7 +323,7 @@ func TestMissingOrUnexpectedFile(t *testing.T) {
 		}
 	}
 	put(t, d.fs, "node/LOCK", []byte("x"))
-	if findings, _ := d.check(t, false); !reports(findings, "LOCK") {
+	if findings, _ := d.check(t); !reports(findings, "LOCK") {
 		t.Error(findings)
 	}
 }

@@ -5,19 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"path"
-	"regexp"
 	"runtime"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
-	wal "github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -29,9 +24,7 @@ import (
 type index struct {
 	lock   *pebble.Lock
 	db     *pebble.DB
-	newest string   // name of the newest write-ahead log
-	tables []string // the live SSTables
-	broken bool     // a damaged index file has been reported
+	broken bool // an error of Pebble has been reported
 }
 
 func (i *index) close() {
@@ -64,37 +57,36 @@ func (quiet) Infof(string, ...any)  {}
 func (quiet) Errorf(string, ...any) {}
 func (quiet) Fatalf(string, ...any) { runtime.Goexit() }
 
-// openIndex opens the index and reads the final record.
-func (c *checker) openIndex() {
-	for name := range c.files {
-		if base, ok := strings.CutPrefix(name, layout.Index+"/"); ok && strings.HasSuffix(base, ".log") {
-			c.index.newest = max(c.index.newest, base)
-		}
-	}
-	var raw []byte
-	err := guard(func() error {
-		db, err := pebble.Open(c.path(layout.Index), &pebble.Options{FS: c.fs, ReadOnly: true, Logger: quiet{}, Lock: c.index.lock,
+// open opens the store in dir for reading.
+func (i *index) open(fsys vfs.FS, dir string) error {
+	return guard(func() (err error) {
+		i.db, err = pebble.Open(dir, &pebble.Options{FS: fsys, ReadOnly: true, Logger: quiet{}, Lock: i.lock,
 			ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, DisableTableStats: true})
+		return err
+	})
+}
+
+// get returns a record, or pebble.ErrNotFound.
+func (i *index) get(key []byte) (value []byte, err error) {
+	err = guard(func() error {
+		v, closer, err := i.db.Get(key)
 		if err != nil {
 			return err
 		}
-		c.index.db = db
-		levels, err := db.SSTables()
-		if err != nil {
-			return err
-		}
-		for _, level := range levels {
-			for _, t := range level {
-				c.index.tables = append(c.index.tables, t.BackingSSTNum.String()+".sst")
-			}
-		}
-		v, closer, err := db.Get([]byte(layout.FinalKey))
-		if err != nil {
-			return fmt.Errorf("reading the final record: %w", err)
-		}
-		raw = bytes.Clone(v)
+		value = bytes.Clone(v)
 		return closer.Close()
 	})
+	return value, err
+}
+
+// openIndex opens the index and reads the final record.
+func (c *checker) openIndex() {
+	if err := c.index.open(c.fs, c.path(layout.Index)); err != nil {
+		c.reportIndexError(err)
+		return
+	}
+	c.checkTables()
+	raw, err := c.index.get([]byte(layout.FinalKey))
 	if errors.Is(err, pebble.ErrNotFound) {
 		c.differs(layout.Index, "final record: is missing")
 		return
@@ -111,223 +103,44 @@ func (c *checker) openIndex() {
 	c.final = f
 }
 
-// reportIndexError finds and reports the file that caused a Pebble error. It looks for damaged files first, and
-// otherwise uses the file that the error names.
+// reportIndexError reports the first error of Pebble. Later errors usually have the same cause.
 func (c *checker) reportIndexError(err error) {
-	if c.index.broken {
-		return
-	}
-	before := len(c.findings)
-	if c.index.db == nil {
-		c.index.tables = nil
-		for name := range c.files {
-			if dir, base := path.Split(name); dir == layout.Index+"/" && strings.HasSuffix(base, ".sst") {
-				c.index.tables = append(c.index.tables, base)
-			}
-		}
-		slices.Sort(c.index.tables)
-	}
-	c.checkTables()
-	c.checkLogs(c.differs)
-	if len(c.findings) == before && c.index.db == nil {
-		c.checkOptions(c.differs)
-	}
-	if len(c.findings) == before {
-		c.differs(c.fileInError(err), "the index cannot be read: %v", err)
+	if !c.index.broken {
+		c.differs(layout.Index, "cannot be read: %v", err)
 	}
 	c.index.broken = true
 }
 
-// fileInError returns the index file that an error names, or else the index directory.
-func (c *checker) fileInError(err error) string {
-	text := err.Error()
-	for _, name := range slices.Sorted(mapKeys(c.files)) {
-		if dir, base := path.Split(name); dir == layout.Index+"/" && strings.Contains(text, base) {
-			return name
-		}
-	}
-	if m := tableNumber.FindStringSubmatch(text); m != nil {
-		return path.Join(layout.Index, m[1]+".sst")
-	}
-	return layout.Index
-}
-
-// tableNumber matches Pebble's message about a missing table.
-var tableNumber = regexp.MustCompile(`file ([0-9]+) \(type sstable\)`)
-
-// checkIndexFiles verifies the checksums of Pebble's files, even if every record was correct.
-func (c *checker) checkIndexFiles() {
-	for _, name := range slices.Sorted(mapKeys(c.files)) {
-		if dir, base := path.Split(name); dir == layout.Index+"/" && !pebbleFile(base) {
-			c.differs(name, "is not a file that the index writes")
-		}
-	}
-	if c.index.broken || c.index.db == nil {
-		return
-	}
-	c.checkTables()
-	// A crash can truncate a write-ahead log, so that is normally a note. It is a difference if an earlier check found
-	// a problem in the index, such as lost records.
-	report := c.note
-	if slices.ContainsFunc(c.findings, func(f Finding) bool { return !f.Note && strings.HasPrefix(f.Path, layout.Index) }) {
-		report = c.differs
-	}
-	c.checkLogs(report)
-	c.checkOptions(c.note)
-}
-
-// checkTables verifies the checksum of every block of every table.
+// checkTables asks Pebble to verify the checksums of its live tables. Reading every record is not enough, because that
+// skips the Bloom filters, which a node's lookups need.
 func (c *checker) checkTables() {
-	seen := map[string]bool{}
-	for _, base := range c.index.tables {
-		if seen[base] {
-			continue
-		}
-		seen[base] = true
-		name := path.Join(layout.Index, base)
-		err := guard(func() error {
-			f, err := c.fs.Open(c.path(name))
-			if err != nil {
-				return err
-			}
-			readable, err := sstable.NewSimpleReadable(f)
-			if err != nil {
-				return errors.Join(err, f.Close())
-			}
-			r, err := sstable.NewReader(context.Background(), readable, sstable.ReaderOptions{})
-			if err != nil {
-				return err
-			}
-			return errors.Join(r.ValidateBlockChecksums(), r.Close())
-		})
-		if err != nil {
+	levels, err := c.index.db.SSTables()
+	if err != nil {
+		c.reportIndexError(err)
+	}
+	for _, table := range slices.Concat(levels...) {
+		name := path.Join(layout.Index, table.BackingSSTNum.String()+".sst")
+		if err := guard(func() error { return verifyTable(c.fs, c.path(name)) }); err != nil {
 			c.index.broken = true
 			c.differs(name, "%v", err)
 		}
 	}
 }
 
-// checkLogs reads the current manifest and the write-ahead logs to the end.
-func (c *checker) checkLogs(report func(name, format string, args ...any)) {
-	manifest := ""
-	if desc, err := pebble.Peek(c.path(layout.Index), c.fs); err == nil && desc.Exists {
-		manifest = path.Base(desc.ManifestFilename)
-	}
-	for _, name := range slices.Sorted(mapKeys(c.files)) {
-		dir, base := path.Split(name)
-		if dir != layout.Index+"/" {
-			continue
-		}
-		number, isLog := strings.CutSuffix(base, ".log")
-		if !isLog && base != manifest {
-			continue
-		}
-		number, _, _ = strings.Cut(number, "-")
-		n, _ := strconv.ParseUint(number, 10, 64)
-		if err := c.readRecords(name, n); err != nil {
-			report(name, "cannot be read to its end: %v", err)
-		}
-	}
-}
-
-func (c *checker) readRecords(name string, number uint64) error {
-	return guard(func() error {
-		f, err := c.fs.Open(c.path(name))
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		for r := reader(wal.NewReader, f, number); ; {
-			next, err := r.Next()
-			if errors.Is(err, io.EOF) {
-				return checkTrailer(f, r.Offset())
-			}
-			if err == nil {
-				_, err = io.Copy(io.Discard, next)
-			}
-			if err != nil {
-				return fmt.Errorf("at byte %d: %w", r.Offset(), err)
-			}
-		}
-	})
-}
-
-// trailer is the start of the marker that Pebble appends when it closes a write-ahead log: a zero checksum, a zero
-// length, and the type of a full recyclable chunk. The next log's number follows.
-var trailer = []byte{0, 0, 0, 0, 0, 0, 5}
-
-// checkTrailer verifies the end marker at the given offset, of which Pebble itself reads only the log number. A
-// manifest and a log that was never closed have no marker.
-func checkTrailer(f io.ReaderAt, at int64) error {
-	got := make([]byte, len(trailer))
-	n, err := f.ReadAt(got, at)
-	if err != nil && !errors.Is(err, io.EOF) {
+func verifyTable(fsys vfs.FS, name string) error {
+	f, err := fsys.Open(name)
+	if err != nil {
 		return err
 	}
-	if n == len(trailer) && !bytes.Equal(got, trailer) {
-		return fmt.Errorf("at byte %d: the end marker is %x, not %x", at, got, trailer)
+	readable, err := sstable.NewSimpleReadable(f)
+	if err != nil {
+		return errors.Join(err, f.Close())
 	}
-	return nil
-}
-
-// reader creates a record reader. It is generic because the type of the log number is internal to Pebble.
-func reader[N ~uint64](make func(io.Reader, N) *wal.Reader, r io.Reader, number uint64) *wal.Reader {
-	return make(r, N(number))
-}
-
-// checkOptions reports OPTIONS files that change when they are parsed and formatted again. No record depends on them,
-// but some wrong options prevent Pebble from opening.
-func (c *checker) checkOptions(report func(name, format string, args ...any)) {
-	for _, name := range slices.Sorted(mapKeys(c.files)) {
-		if !strings.HasPrefix(name, layout.Index+"/OPTIONS-") {
-			continue
-		}
-		raw, ok := c.read(name, 1<<20)
-		if !ok {
-			continue
-		}
-		var o pebble.Options
-		o.EnsureDefaults()
-		err := guard(func() error {
-			if err := o.Parse(string(raw), &pebble.ParseHooks{NewFilterPolicy: filterPolicy}); err != nil {
-				return err
-			}
-			if o.String() != string(raw) {
-				return errors.New("they change when parsed and formatted again")
-			}
-			return nil
-		})
-		if err != nil {
-			report(name, "wrong options: %v", err)
-		}
+	r, err := sstable.NewReader(context.Background(), readable, sstable.ReaderOptions{})
+	if err != nil {
+		return err
 	}
-}
-
-// filterPolicy returns the named filter policy, if nodes use it.
-func filterPolicy(name string) (pebble.FilterPolicy, error) {
-	for _, known := range []pebble.FilterPolicy{bloom.FilterPolicy(10), pebble.NoFilterPolicy} {
-		if name == known.Name() {
-			return known, nil
-		}
-	}
-	return nil, fmt.Errorf("unknown filter policy %q", name)
-}
-
-// pebbleFile reports whether Pebble writes files of this name.
-func pebbleFile(base string) bool {
-	number := func(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
-	head, tail, _ := strings.Cut(base, ".")
-	switch {
-	case base == "LOCK" || strings.HasPrefix(base, "marker."):
-		return true
-	case tail == "":
-		kind, n, _ := strings.Cut(base, "-")
-		return (kind == "MANIFEST" || kind == "OPTIONS") && number(n)
-	case tail == "log":
-		a, b, cut := strings.Cut(head, "-")
-		return number(a) && (!cut || number(b))
-	}
-	return (tail == "sst" || tail == "blob") && number(head) || strings.HasSuffix(base, ".dbtmp")
+	return errors.Join(r.ValidateBlockChecksums(), r.Close())
 }
 
 // kinds has the display names of the record kinds.

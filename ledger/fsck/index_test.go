@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -22,39 +23,27 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// TestFlippedIndexBit checks that a flipped bit in one of Pebble's files is detected and named if it changes a record.
-// If nothing is reported, all records must have been compared.
+// TestFlippedIndexBit checks that a flipped bit in a table is always detected, and that the table is named. A bit in
+// another of Pebble's files must be blamed on the index, unless a node still reads the same state.
 func TestFlippedIndexBit(t *testing.T) {
 	d := build(t)
-	_, clean := d.check(t, false)
-	manifest := d.manifest(t)
+	want := d.records(t)
 	for name, data := range contents(t, d.fs, "node/index") {
 		rel := strings.TrimPrefix(name, "node/")
 		if len(data) == 0 {
 			continue
 		}
-		outcome := map[string]int{}
-		d.flips(t, name, data, 6, func(bit int, findings []fsck.Finding, sum fsck.Summary) {
+		d.flips(t, name, data, 6, func(bit int, findings []fsck.Finding, _ fsck.Summary) {
 			switch {
-			case reports(findings, rel):
-				outcome["named"]++
-			case fsck.Differs(findings):
-				outcome["found"]++
-				t.Errorf("bit %d of %s was detected, but the file is not named: %v", bit, rel, findings)
-			case len(findings) > 0:
-				outcome["noted"]++
-			default:
-				outcome["no difference"]++
-				// Pebble keeps an older manifest, which it does not read.
-				if kind := path.Ext(rel); kind == ".sst" || kind == ".log" || path.Base(rel) == manifest {
-					t.Errorf("bit %d of %s was not detected", bit, rel)
+			case path.Ext(rel) == ".sst":
+				if !reports(findings, rel) {
+					t.Errorf("bit %d of %s: the table is not named: %v", bit, rel, findings)
 				}
-			}
-			if !fsck.Differs(findings) && sum.Records != clean.Records {
-				t.Errorf("bit %d of %s: %d records, want %d", bit, rel, sum.Records, clean.Records)
+			case reports(findings, "index"):
+			case fsck.Differs(findings) || !maps.EqualFunc(d.records(t), want, bytes.Equal):
+				t.Errorf("bit %d of %s: the index is not named: %v", bit, rel, findings)
 			}
 		})
-		t.Logf("%s, %d bytes: %v", rel, len(data), outcome)
 	}
 }
 
@@ -68,31 +57,6 @@ func (d dir) manifest(t *testing.T) string {
 	return path.Base(desc.ManifestFilename)
 }
 
-// TestFlippedTrailerBit checks that fsck verifies the whole trailer of a log. Pebble reads only the next log's number
-// from it.
-func TestFlippedTrailerBit(t *testing.T) {
-	d := build(t)
-	logs := 0
-	for name, data := range contents(t, d.fs, "node/index") {
-		if path.Ext(name) != ".log" || len(data) < 11 {
-			continue
-		}
-		logs++
-		for bit := 8 * (len(data) - 11); bit < 8*len(data); bit++ {
-			bad := bytes.Clone(data)
-			bad[bit/8] ^= 1 << (bit % 8)
-			put(t, d.fs, name, bad)
-			if findings, _ := d.check(t, false); len(findings) != 1 || "node/"+findings[0].Path != name {
-				t.Errorf("bit %d of %s: %v", bit, name, findings)
-			}
-		}
-		put(t, d.fs, name, data)
-	}
-	if logs == 0 {
-		t.Fatal("no log was tried")
-	}
-}
-
 func TestMissingIndexFile(t *testing.T) {
 	d := build(t)
 	for name, data := range contents(t, d.fs, "node/index") {
@@ -103,7 +67,7 @@ func TestMissingIndexFile(t *testing.T) {
 		if err := d.fs.Remove(name); err != nil {
 			t.Fatal(err)
 		}
-		findings, _ := d.check(t, false)
+		findings, _ := d.check(t)
 		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool { return !f.Note && strings.HasPrefix(f.Path, "index") }) {
 			t.Errorf("%s is missing: %v", name, findings)
 		}
@@ -127,7 +91,7 @@ func (d dir) edit(t *testing.T, change func(b *pebble.Batch)) []fsck.Finding {
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
-	findings, _ := d.check(t, false)
+	findings, _ := d.check(t)
 	for name := range contents(t, d.fs, "node/index") {
 		if _, ok := before[name]; !ok {
 			if err := d.fs.Remove(name); err != nil {
@@ -234,6 +198,10 @@ func TestRecords(t *testing.T) {
 func TestFinalRecord(t *testing.T) {
 	d := build(t)
 	value := d.records(t)[layout.FinalKey]
+	sound, err := layout.ParseFinal(value)
+	if err != nil {
+		t.Fatal(err)
+	}
 	step := 7
 	if !testtier.Long() {
 		step = 307
@@ -241,6 +209,9 @@ func TestFinalRecord(t *testing.T) {
 	for bit := 0; bit < 8*len(value); bit += step {
 		bad := bytes.Clone(value)
 		bad[bit/8] ^= 1 << (bit % 8)
+		if f, err := layout.ParseFinal(bad); err == nil && f.Index != sound.Index {
+			continue // The position in Raft's log does not follow from the ledger's log.
+		}
 		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), bad, nil) }); !mentions(got, "final record") {
 			t.Fatalf("bit %d: %v", bit, got)
 		}

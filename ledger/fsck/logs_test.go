@@ -138,10 +138,8 @@ func swap(t *testing.T, o *ledger.SignedOpening) func([]*ledger.Entry, *ledger.H
 // TestOpenings checks that the log number changes exactly where an opening says so.
 func TestOpenings(t *testing.T) {
 	l := openLogs(t)
-	for _, deep := range []bool{false, true} {
-		if got := fsck.FoldBlocks(deep, l.blocks[0], l.blocks...); len(got) > 0 {
-			t.Fatal(got)
-		}
+	if got := fsck.FoldBlocks(l.blocks[0], l.blocks...); len(got) > 0 {
+		t.Fatal(got)
 	}
 	from := *l // the state before the last block
 	from.states = l.states[:4]
@@ -151,27 +149,28 @@ func TestOpenings(t *testing.T) {
 		want   string
 	}{
 		"unchanged":                    {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e }, ""},
-		"without its opening":          {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] }, "without an opening"},
-		"back to an earlier log":       {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 0; return e[1:] }, "without an opening"},
-		"the header of another log":    {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 5; return e }, "opens log 4, but the header has log 5"},
-		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 3; return e }, "opens log 4, but the header has log 3"},
+		"without its opening":          {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] }, "belongs to another log"},
+		"back to an earlier log":       {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 0; return e[1:] }, "belongs to another log"},
+		"the header of another log":    {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 5; return e }, "opens log 4, but its block belongs to log 5"},
+		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 3; return e }, "opens log 4, but its block belongs to log 3"},
 		"the opening behind a transaction": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
 			h.Log = 3
 			e[2].Op.Tx--
+			e[2].Op.Effects.Runs[0].First--
 			e[0], e[1], e[2] = e[1], e[2], e[0]
 			return e
-		}, "is not the first of its block"},
-		"two openings": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return append([]*ledger.Entry{e[0]}, e...) }, "is not the first of its block"},
+		}, "an opening inside a block"},
+		"two openings": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return append([]*ledger.Entry{e[0]}, e...) }, "an opening inside a block"},
 		"another start": {swap(t, from.opening(4, func(o *ledger.Opening) {
 			o.Start.Height--
 			o.Certificate.Height--
 			o.Seals = resealed(&from, o)
-		})), "opens log 4 at height 2, which does not match the previous block (height 3)"},
+		})), "starts at height 2 from a different block"},
 		"another start header": {swap(t, from.opening(4, func(o *ledger.Opening) {
 			o.Start.Header[0]++
 			o.Certificate.Header[0]++
 			o.Seals = resealed(&from, o)
-		})), "does not match the previous block"},
+		})), "starts at height 3 from a different block"},
 		"a seal too few": {swap(t, from.opening(4, func(o *ledger.Opening) { o.Seals = o.Seals[1:] })), "bad-seal"},
 		"a seal twice":   {swap(t, from.opening(4, func(o *ledger.Opening) { o.Seals[0] = o.Seals[1] })), "bad-seal"},
 		"a seal of another key": {swap(t, from.opening(4, func(o *ledger.Opening) {
@@ -180,11 +179,9 @@ func TestOpenings(t *testing.T) {
 		"a vote too few":        {swap(t, from.opening(4, func(o *ledger.Opening) { o.Certificate.Votes = o.Certificate.Votes[1:] })), "bad-vote"},
 		"another member's turn": {swap(t, from.opening(4, func(o *ledger.Opening) { o.Key = from.c.Set.Proposer(5) })), "bad-opening"},
 	} {
-		for _, deep := range []bool{false, true} {
-			got := fsck.FoldBlocks(deep, l.blocks[0], l.again(t, c.change)...)
-			if c.want == "" && len(got) > 0 || c.want != "" && (len(got) == 0 || !strings.Contains(got[0].What, c.want)) {
-				t.Errorf("%s (deep %t): %v, want %q", name, deep, got, c.want)
-			}
+		got := fsck.FoldBlocks(l.blocks[0], l.again(t, c.change)...)
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) == 0 || !strings.Contains(got[0].What, c.want)) {
+			t.Errorf("%s: %v, want %q", name, got, c.want)
 		}
 	}
 }
@@ -232,7 +229,7 @@ func TestCheckpointFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, d.fs, file(2), in(2, nil))
-	if got, _ := d.check(t, false); len(got) > 0 {
+	if got, _ := d.check(t); len(got) > 0 {
 		t.Fatal(got)
 	}
 	old := contents(t, d.fs, "node")[file(0)]
@@ -262,7 +259,7 @@ func TestCheckpointFiles(t *testing.T) {
 		} else {
 			put(t, d.fs, file(c.file), c.note)
 		}
-		got, _ := d.check(t, false)
+		got, _ := d.check(t)
 		if c.at == "" && len(got) > 0 || c.at != "" && (len(got) != 1 || got[0].Path != c.at || !strings.Contains(got[0].What, c.want) || got[0].Note != c.okay) {
 			t.Errorf("%s: %v, want %s: %s", name, got, c.at, c.want)
 		}
@@ -273,7 +270,7 @@ func TestCheckpointFiles(t *testing.T) {
 		put(t, d.fs, file(2), in(2, nil))
 	}
 	put(t, d.fs, "node/log/02/checkpoint", old)
-	if got, _ := d.check(t, false); len(got) != 1 || !strings.Contains(got[0].What, "not a file that a node writes") {
+	if got, _ := d.check(t); len(got) != 1 || !strings.Contains(got[0].What, "not a file that a node writes") {
 		t.Errorf("%v", got)
 	}
 }

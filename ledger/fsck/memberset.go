@@ -1,10 +1,8 @@
 package fsck
 
 import (
-	"bytes"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -43,18 +41,12 @@ func readRecord(fsys vfs.FS, dir string, key []byte, v any) error {
 	}
 	defer unlock()
 	defer c.index.close()
-	return guard(func() error {
-		db, err := pebble.Open(c.path(layout.Index), &pebble.Options{FS: c.fs, ReadOnly: true, Logger: quiet{}, Lock: c.index.lock,
-			ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, DisableTableStats: true})
-		if err != nil {
-			return fmt.Errorf("opening the index: %w", err)
-		}
-		c.index.db = db
-		raw, closer, err := db.Get(key)
-		if err != nil {
-			return fmt.Errorf("reading record %x of the index: %w", key, err)
-		}
-		defer closer.Close()
-		return ledger.Decode(bytes.Clone(raw), v)
-	})
+	if err := c.index.open(c.fs, c.path(layout.Index)); err != nil {
+		return fmt.Errorf("opening the index: %w", err)
+	}
+	raw, err := c.index.get(key)
+	if err != nil {
+		return fmt.Errorf("reading record %x of the index: %w", key, err)
+	}
+	return ledger.Decode(raw, v)
 }

@@ -207,7 +207,7 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 	c.expect("an attack after a restart", c.result("ca-d", c.fatal("ca-d")), reason.Quarantined)
 	c.Check(c.ctx, c.oracle)
 	findings, _, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Dir("ca-a"), Engines: policies.NewEngines(),
-		Member: "ca-a", Deep: true})
+		Member: "ca-a"})
 	if err != nil || fsck.Differs(findings) {
 		t.Errorf("a deep check: %v, %v", findings, err)
 	}

@@ -63,8 +63,7 @@ func (r *testReplica) restart(trust tlog.NoteVerifier) {
 	if err := r.Close(); err != nil {
 		r.t.Fatal(err)
 	}
-	if findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Engines: policies.NewEngines(),
-		Deep: true}); err != nil || fsck.Differs(findings) {
+	if findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Engines: policies.NewEngines()}); err != nil || fsck.Differs(findings) {
 		r.t.Fatalf("fsck: %v, %v", findings, err)
 	}
 	r.open(trust)

@@ -22,7 +22,6 @@ import (
 // DirectoryCheck checks the directory of a development consortium or the data of one member, and collects the results.
 type DirectoryCheck struct {
 	Dir      string
-	Deep     bool
 	Findings []fsck.Finding
 	Nodes    []string
 	Sums     []fsck.Summary
@@ -111,7 +110,7 @@ func (f *DirectoryCheck) node(name string) error {
 // data checks a node's data directory, and prefixes the paths in its findings.
 func (f *DirectoryCheck) data(name, dir, prefix string) error {
 	findings, sum, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: dir, Engines: policies.NewEngines(),
-		Member: name, Deep: f.Deep})
+		Member: name})
 	if err != nil {
 		return err
 	}

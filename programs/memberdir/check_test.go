@@ -149,7 +149,7 @@ func allFiles(t *testing.T, dir string) map[string][]byte {
 func TestFsckClean(t *testing.T) {
 	dir := newConsortiumDir(t)
 	before := allFiles(t, dir)
-	out, code := runFsck(dir, "--deep")
+	out, code := runFsck(dir)
 	if code != cli.ExitYes || strings.Contains(out, "DIFFERS") || strings.Contains(out, "note") || !strings.Contains(out, "nothing differs") ||
 		!strings.Contains(out, "ca-a: height 1, ") || !strings.Contains(out, " log entries, 1 certificates") {
 		t.Errorf("exit %d: %s", code, out)

@@ -15,13 +15,12 @@ import (
 )
 
 func newCheck() *cobra.Command {
-	var deep bool
 	var config string
 	cmd := &cobra.Command{
-		Use:   "check [--deep] DIR | --config FILE",
+		Use:   "check DIR | --config FILE",
 		Short: "Check the stored data of a stopped consortium or member",
 		Long: `Check the directory of quorate up, or with --config the data of one member. Stop the nodes first. The command
-rebuilds the block headers, the state, the status chunks and the hash tiles from the log, and compares them with what each
+validates every block again, rebuilds the state and the hash tiles from the log, and compares them with what each
 node stores. For a directory, it also compares the keys, the trust policy and the responder certificates with the genesis
 block. It repairs nothing.
 
@@ -31,12 +30,11 @@ crash or an extra key. The exit code is 0 if nothing differs, 1 if something doe
 		Args:    cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().BoolVar(&deep, "deep", false, "also verify every signature and validate every block again")
 	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (*cli.Summary, error) {
 		if (len(a) == 1) == (config != "") {
 			return nil, input.Usage(errors.New("give either a directory or --config"))
 		}
-		start, f := time.Now(), &memberdir.DirectoryCheck{Deep: deep}
+		start, f := time.Now(), &memberdir.DirectoryCheck{}
 		check := func() error { return f.CheckMember(config) }
 		if config == "" {
 			f.Dir, check = filepath.Clean(a[0]), f.Check
@@ -67,9 +65,6 @@ func describeCheck(f *memberdir.DirectoryCheck, took time.Duration) *cli.Summary
 		node := map[string]any{"member": name, "height": s.Height, "size": s.Size,
 			"certificates": s.Certificates, "records": s.Records}
 		line := fmt.Sprintf("%s: height %d, %d log entries, %d certificates, %d records compared", name, s.Height, s.Size, s.Certificates, s.Records)
-		if f.Deep {
-			line += fmt.Sprintf(", %d blocks validated again", s.Validated)
-		}
 		nodes, lines = append(nodes, node), append(lines, line)
 	}
 	total := "nothing differs"

@@ -48,7 +48,7 @@ crash b2b-d
 rm -r b2b/d/data
 refuses 'no checkpoint of channel b2b' quorate node restore "$(b2b d)" main.zip
 says 'restored channel b2b' quorate node restore "$(b2b d)" d.zip
-quorate node check --deep "$(b2b d)"
+quorate node check "$(b2b d)"
 start_b2b d
 await test ! -e b2b/d/data/orderer/rejoin
 crash b2b-a # The next blocks need the restored member.
@@ -77,5 +77,5 @@ says good quorate cert status --channel b2b second/cert.pem
 refuses 'a recovery plan is not submitted' quorate sign --submit main.plan
 clean
 crash b2b-{a,b,c,d}
-for m in a b c d; do quorate node check --deep "$(b2b $m)"; done
+for m in a b c d; do quorate node check "$(b2b $m)"; done
 [ -z "$(find b2b -path '*/evidence/*')" ]

@@ -50,7 +50,7 @@ revoke() { quorate cert revoke --signer q/orgs/acme/admin-1.key "$1/cert.pem"; }
 clean() {
 	crash a b c d
 	for m in a b c d; do
-		quorate node check --deep "$(config $m)"
+		quorate node check "$(config $m)"
 		[ -z "$(find "q/nodes/ca-$m" -path '*/evidence/*')" ]
 	done
 }
