@@ -50,35 +50,43 @@ type Config struct {
 // block and tries again at each Step, so to its peers the member is only slow.
 var ErrDeferred = errors.New("the block's execution is deferred")
 
-// maxSettled is the number of earlier final checkpoints that are kept to detect conflicting cosignatures.
-const maxSettled = 256
-
 // Machine is the commit state machine of one member. It is not safe for concurrent use.
+//
+// The machine decides the order of actions, and its parts hold the data. A part reads only parts that are listed before
+// it, and changes nothing in them except caches.
 type Machine struct {
-	cfg                Config
-	origin             string
-	log                uint64
-	committees         map[*ledger.MemberSet]*committee // keyed by pointer, because two branches may reuse a set number
-	final              *state.State
-	pending            []*Pending
-	ordered            []Deliver    // delivered but not yet executed, oldest first
-	lastChecked        checkedBlock // the last block that checkNext accepted
-	cosignatures       cosignatures
-	cosignedAt         map[string]uint64 // time of each member's newest cosignature in any log, by cosigner name
-	settled            []tlog.Checkpoint // the last maxSettled checkpoints before the final one, oldest first
-	memory             *Signed
-	signing            bool // a Sign awaits its Remembered
-	persisting         bool // a Finalise awaits its Persisted
+	cfg Config
+
+	chain     *chain
+	self      *identity
+	memory    *signerMemory
+	certs     *certificates
+	verifier  *verifier
+	votes     *votePool
+	cosigning *cosigning
+	seals     *sealPool
+	fetcher   *fetcher
+
+	signedAt        ledger.Millis // when the last cosignature was requested
+	stale           bool          // set by LetStale
+	startedOutdated bool          // the protocol version was already too new in New, so the machine signs nothing
+
+	persisting     bool     // a Finalise awaits its Persisted
+	persists       finality // of that Finalise
+	backdatedDelay ledger.Millis
+
 	diverged           error
 	divergenceReported bool // the Diverged output has been emitted
-	signedAt           ledger.Millis
-	handovers          []handoverSignature // oldest first
-	handoversSentAt    ledger.Millis
-	backdatedDelay     ledger.Millis
-	stale              bool // set by LetStale
-	startedOutdated    bool // the protocol version was already too new in New, so the machine signs nothing
 
-	recovery
+	stuck       stallTimers
+	proposals   map[uint64]*ledger.OpeningMessage // candidate openings, by log
+	proposed    uint64                            // the last log for which this member proposed an opening
+	startTarget *ledger.Position                  // the start of an opening that this member must obtain
+	opening     bool                              // an Opened awaits its Begun
+
+	peerBehind    bool // a peer was seen in an earlier log
+	resentAt      ledger.Millis
+	openingSentAt ledger.Millis // when the opening was last sent unprompted
 }
 
 // New returns a machine that starts at cfg.Final.
@@ -98,75 +106,114 @@ func New(cfg Config) (*Machine, error) {
 		return nil, err
 	}
 	log := max(cfg.Final.Channel().Log, cfg.FinalLog)
-	m := &Machine{cfg: cfg, origin: members.Origin(log), log: log, committees: map[*ledger.MemberSet]*committee{}, final: cfg.Final, memory: cfg.Memory, cosignatures: newCosignatures(), cosignedAt: map[string]uint64{}, recovery: newRecovery()}
-	maps.Copy(m.cosignedAt, cfg.Seen.cosignedAt)
-	m.backdatedDelay = backdatedDelay
-	m.startedOutdated = cfg.Final.CheckProtocolVersion() != nil
-	cp := m.checkpoint(cfg.Final)
+	m := assemble(cfg, newChain(cfg.Final, log, members.Origin(log)))
+	m.restore(members)
+	return m, nil
+}
+
+// assemble returns a machine whose parts are connected to a chain.
+func assemble(cfg Config, ch *chain) *Machine {
+	m := &Machine{
+		cfg:      cfg,
+		chain:    ch,
+		self:     &identity{chain: ch, name: cfg.Self, cosigningKeys: cfg.Keys, blockKeys: cfg.BlockKeys},
+		memory:   &signerMemory{chain: ch, signed: cfg.Memory},
+		certs:    &certificates{chain: ch},
+		verifier: &verifier{chain: ch, results: map[verifiedKey]bool{}},
+		votes:    newVotePool(ch),
+		fetcher:  &fetcher{chain: ch, missing: map[ledger.Hash]bool{}, blocks: map[ledger.Hash]*ledger.Block{}},
+
+		startedOutdated: cfg.Final.CheckProtocolVersion() != nil,
+		backdatedDelay:  backdatedDelay,
+		proposals:       map[uint64]*ledger.OpeningMessage{},
+	}
+	m.cosigning = &cosigning{
+		chain: ch, self: m.self, memory: m.memory, renewInterval: cfg.RenewInterval,
+		pool: newCosignatures(), cosignedAt: map[string]uint64{},
+	}
+	m.seals = &sealPool{
+		chain: ch, self: m.self, memory: m.memory, certs: m.certs, verifier: m.verifier,
+		wants: map[string]uint64{}, byLog: map[uint64]map[ledger.Hash]*ledger.SealMessage{},
+	}
+	return m
+}
+
+// restore loads what the driver stored and what the previous machine saw. The members are those of the final state.
+func (m *Machine) restore(members *ledger.MemberSet) {
+	cfg, log := &m.cfg, m.chain.log
+	maps.Copy(m.cosigning.cosignedAt, cfg.Seen.cosignedAt)
+	cp := m.chain.checkpoint(cfg.Final)
 	var cosigners []tlog.Signature
 	for _, s := range cfg.Cosigners {
-		v, ok := m.verify(cp, s)
+		v, ok := m.chain.verify(cp, s)
 		if !ok {
 			continue // a note may carry signatures of non-members
 		}
 		cosigners = append(cosigners, s)
-		m.noteCosignature(v)
-		m.cosignatures.count(v)
-		m.keepHandover(v, cfg.Final)
+		m.cosigning.note(v)
+		m.cosigning.pool.count(v)
+		m.cosigning.keepHandover(v, cfg.Final)
 	}
-	m.finality = finality{log, cosigners}
+	m.chain.finality = finality{log, cosigners}
 	if o := cfg.Opened; o != nil && o.Decoded.Log > log {
 		// The final state was cosigned in an earlier log. The open log starts at that state or above it.
-		m.log, m.origin = o.Decoded.Log, members.Origin(o.Decoded.Log)
-		m.cosignatures, m.handovers = newCosignatures(), nil
-		clear(m.committees)
-		cp = m.checkpoint(cfg.Final)
+		m.chain.enterLog(o.Decoded.Log, members.Origin(o.Decoded.Log))
+		m.cosigning.enterLog()
+		cp = m.chain.checkpoint(cfg.Final)
 	}
-	m.resume(&m.cfg, m.log)
+	m.resume()
 	for key, v := range cfg.Seen.newest {
-		if key.name == cfg.Self || v.Origin != m.origin {
+		if key.name == cfg.Self || v.Origin != m.chain.origin {
 			continue
 		}
-		m.cosignatures.noteNewest(v)
+		m.cosigning.pool.noteNewest(v)
 		if v.Size > cp.Size {
-			m.cosignatures.keepEarly(v) // it is counted when this machine reaches that size
+			m.cosigning.pool.keepEarly(v) // it is counted when this machine reaches that size
 		}
 	}
 	// A stored cosignature on the final size must match the final root. One on a larger tree is checked when re-
 	// execution reaches that size.
-	if mem := cfg.Memory; mem != nil && mem.Log == m.log && mem.Size == cp.Size {
+	if mem := cfg.Memory; mem != nil && mem.Log == m.chain.log && mem.Size == cp.Size {
 		if mem.Root != cp.Root {
 			m.diverged = fmt.Errorf("this member signed a different root at size %d", mem.Size)
 		}
-		m.countOwn(*mem)
+		m.cosigning.countOwn(*mem)
 	}
-	return m, nil
+}
+
+// resume restores the promises and the opening that the driver stored.
+func (m *Machine) resume() {
+	if p := m.cfg.Promises; p != nil {
+		m.memory.promises = *p
+		m.certs.newest = p.Certificate
+	}
+	if o := m.cfg.Opened; o != nil && o.Decoded.Log == m.chain.log {
+		m.chain.opened = o
+		m.certs.keep(o.Certificate)
+	}
 }
 
 // Head returns the state after the newest executed block.
-func (m *Machine) Head() *state.State {
-	if n := len(m.pending); n > 0 {
-		return m.pending[n-1].State
-	}
-	return m.final
-}
+func (m *Machine) Head() *state.State { return m.chain.head() }
 
 // Log returns the number of the log that is open at this member.
-func (m *Machine) Log() uint64 { return m.log }
+func (m *Machine) Log() uint64 { return m.chain.log }
 
 // Final returns the newest final state, which is durable.
-func (m *Machine) Final() *state.State { return m.final }
+func (m *Machine) Final() *state.State { return m.chain.final }
 
 // Pending returns the number of blocks that are waiting for a quorum's votes or cosignatures.
-func (m *Machine) Pending() int { return len(m.pending) + len(m.ordered) }
+func (m *Machine) Pending() int { return m.chain.waiting() }
 
 // Above returns the blocks above a height that are not final. The driver passes them to a machine that replaces this
 // one, because the orderer delivers each block only once.
 func (m *Machine) Above(height uint64) (out []Deliver) {
-	for _, p := range m.pending {
+	for _, p := range m.chain.pending {
 		out = append(out, Deliver{p.Block, p.Index})
 	}
-	return slices.DeleteFunc(append(out, m.ordered...), func(d Deliver) bool { return d.Block.Header.Height <= height })
+	return slices.DeleteFunc(append(out, m.chain.ordered...), func(d Deliver) bool {
+		return d.Block.Header.Height <= height
+	})
 }
 
 // Divergence returns the reason why this node has stopped signing, or nil.
@@ -176,14 +223,14 @@ func (m *Machine) Divergence() error { return m.diverged }
 func (m *Machine) Outdated() error { return m.Head().CheckProtocolVersion() }
 
 // Memory returns this member's newest known cosignature, or nil.
-func (m *Machine) Memory() *Signed { return m.memory }
+func (m *Machine) Memory() *Signed { return m.memory.signed }
 
 // Trace returns the largest checkpoint that a member is known to have cosigned, with the cosignature. A member that has
 // lost its signer memory requests this from its peers.
 func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool) {
 	var newest cosignature
 	known := false
-	for key, v := range m.cosignatures.newest { // includes the member's old keys
+	for key, v := range m.cosigning.pool.newest { // includes the member's old keys
 		if key.name == cosigner && (!known || v.Size > newest.Size || v.Size == newest.Size && v.time > newest.time) {
 			newest, known = v, true
 		}
@@ -198,7 +245,7 @@ type Traces struct {
 }
 
 // Traces returns the value of Config.Seen for a machine that replaces this one.
-func (m *Machine) Traces() Traces { return Traces{m.cosignatures.newest, m.cosignedAt} }
+func (m *Machine) Traces() Traces { return Traces{m.cosigning.pool.newest, m.cosigning.cosignedAt} }
 
 // SignFrom stops the machine from signing any tree smaller than size. The driver calls it when peers have shown a log
 // of that size and this member does not know which parts of it it has signed.
@@ -231,7 +278,7 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 	case Wanted:
 		m.onWanted(in)
 	case Fetched:
-		m.onFetched(in.Block)
+		m.fetcher.keep(in.Block)
 	case Begun:
 		m.onBegun(in.Log)
 	}
@@ -253,28 +300,8 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 		return out, nil
 	}
 	out = append(out, m.sign(now)...)
-	out = append(out, m.resendHandovers(now)...)
+	out = append(out, m.cosigning.resendHandovers(now)...)
 	return append(out, m.finalise(now)...), nil
-}
-
-// deliver queues a block from the orderer for execution.
-func (m *Machine) deliver(in Deliver) []Output {
-	if m.diverged != nil {
-		return nil // a diverged node only serves the final state
-	}
-	if m.final.Size() > 0 && in.Block.Header.Height <= m.final.Channel().Height {
-		return nil // redelivery of a final block
-	}
-	for _, p := range m.pending {
-		if p.Block.Hash == in.Block.Hash {
-			p.Index = max(p.Index, in.Index)
-			return nil // redelivery of a pending block
-		}
-	}
-	if m.Outdated() != nil {
-		return nil // the driver keeps the block for a newer build
-	}
-	return m.order(in)
 }
 
 // Diverge permanently stops this member from signing. The next Step emits a Diverged output. The driver may also call
@@ -283,285 +310,4 @@ func (m *Machine) Diverge(why error) {
 	if m.diverged == nil {
 		m.diverged = why
 	}
-}
-
-func (m *Machine) checkpoint(s *state.State) tlog.Checkpoint {
-	return tlog.Checkpoint{Origin: m.origin, Size: s.Size(), Root: s.Root()}
-}
-
-// sign requests everything that this member must sign now, so that one durable write covers it all. That may be votes,
-// a seal, and a cosignature on the newest block or a renewal of the last one.
-func (m *Machine) sign(now ledger.Millis) []Output {
-	if m.signing || m.opening {
-		return nil
-	}
-	next := m.promised()
-	var out Sign
-	if out.Seal = m.newSeal(); out.Seal != nil {
-		if out.Seal.Log >= next.Sealed {
-			next.Position = &out.Seal.Position
-		}
-		next.Sealed = max(next.Sealed, out.Seal.Log+1)
-	} else {
-		m.addVotes(&out, &next, now)
-	}
-	if next.Sealed <= m.log && !m.leaving() {
-		m.cosign(&out, now)
-	}
-	if out.Seal == nil && len(out.Votes) == 0 && out.Statement.Size == 0 {
-		return nil
-	}
-	if m.cert != nil {
-		next.Certificate = m.cert
-	}
-	out.Promises = &next
-	m.signing, m.asked = true, out.Promises
-	return []Output{out}
-}
-
-// cosign adds a cosignature request to out, if one is due.
-func (m *Machine) cosign(out *Sign, now ledger.Millis) {
-	s, key := m.toSign(now)
-	if s == nil {
-		return
-	}
-	c := s.Channel()
-	if s.Size() < m.cfg.MinSize {
-		return
-	}
-	mem := m.lastSigned()
-	fresh := mem == nil || s.Size() > mem.Size || s.Size() == mem.Size && s == m.final && !m.cosignedFinal(key)
-	if m.Outdated() != nil && (!fresh || m.startedOutdated) {
-		return // an outdated build signs its last block once and never renews that signature
-	}
-	if !fresh && (s.Size() < mem.Size || m.stale || !m.renewalDue(now)) {
-		return // already signed a larger tree, or no renewal is due
-	}
-	// A renewal asserts that this state is still the newest, which a member cannot know without a quorum. A verifier
-	// that trusts an earlier member set would also count the renewal together with those of former members.
-	if !fresh && m.Apart() {
-		return
-	}
-	t := uint64(now / 1000)
-	if m.memory != nil {
-		t = max(t, m.memory.Time) // the time must not decrease if the clock is set back
-	}
-	m.signedAt = now
-	out.Statement, out.Key = Statement{Log: m.log, Height: c.Height, Size: s.Size(), Root: s.Root(), Header: c.Header, Time: t}, key
-}
-
-// lastSigned returns this member's newest cosignature in the open log, or nil. A cosignature in an earlier log
-// restricts the member only in that log.
-func (m *Machine) lastSigned() *Signed {
-	if m.memory == nil || m.memory.Log < m.log {
-		return nil
-	}
-	return m.memory
-}
-
-// renewalDue reports whether the last cosignature should be renewed. If the clock has been set back, the signature's
-// age is unknown and renewal is due.
-func (m *Machine) renewalDue(now ledger.Millis) bool {
-	return m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.RenewInterval
-}
-
-// toSign returns the state that this member cosigns next and the key to use, or nil. It picks the newest signable state
-// whose block time is not too far ahead of the local clock. That limit also applies to the final state, because the
-// cosignature would otherwise be dated before its block.
-func (m *Machine) toSign(now ledger.Millis) (*state.State, tlog.VKey) {
-	if key, ok := m.unsignedHandover(); ok && m.final.Channel().Time <= now+ledger.MaxTimeAhead {
-		return m.final, key
-	}
-	for _, s := range slices.Backward(m.signable()) {
-		if s.Size() == 0 || s.Channel().Time > now+ledger.MaxTimeAhead {
-			continue
-		}
-		if key, ok := m.signingKey(s); ok {
-			return s, key
-		}
-	}
-	return nil, tlog.VKey{}
-}
-
-func (m *Machine) onRemembered(in Remembered) (out []Output) {
-	m.signing = false
-	if m.asked != nil {
-		m.promises, m.asked = *m.asked, nil
-	}
-	s := in.Signed
-	if s.Size > 0 {
-		m.memory = &s
-	}
-	if m.diverged != nil {
-		return nil // the signature is on disk, but is never sent
-	}
-	out = m.rememberedVotes(in.Votes)
-	if in.Seal != nil {
-		out = append(out, m.rememberedSeal(in.Seal)...)
-	}
-	if s.Size == 0 || s.Log != m.log {
-		return out // no cosignature, or its log has since ended
-	}
-	m.countOwn(s)
-	out = append(out, Release{Signed: s})
-	return append(out, m.refresh(s.Size)...)
-}
-
-// countOwn counts this member's own cosignature, which must already be durable.
-func (m *Machine) countOwn(s Signed) {
-	if v, ok := m.verify(tlog.Checkpoint{Origin: m.origin, Size: s.Size, Root: s.Root}, s.Signature); ok {
-		m.cosignatures.count(v)
-		for _, own := range m.states() {
-			if own.Size() == v.Size && own.Root() == v.Root {
-				m.keepHandover(v, own)
-			}
-		}
-	}
-}
-
-// refresh republishes the final checkpoint with its newest cosignatures. It does nothing while a later checkpoint is
-// being persisted, because the older checkpoint must not overwrite it.
-func (m *Machine) refresh(size uint64) []Output {
-	e := m.electors(m.final)
-	if size != m.final.Size() || m.persisting || !m.publishable(size, e) {
-		return nil
-	}
-	r := Refresh{Checkpoint: m.checkpoint(m.final), Cosigners: m.cosignatures.cosigners(size, e.all())}
-	m.finality = finality{m.log, r.Cosigners}
-	return []Output{r}
-}
-
-// onCosigned verifies and processes a cosignature from a peer.
-func (m *Machine) onCosigned(in Cosigned) []Output {
-	v, ok := m.verify(in.Checkpoint, in.Signature)
-	if !ok {
-		return nil
-	}
-	m.noteCosignature(v)
-	if m.diverged != nil {
-		return nil
-	}
-	if v.name == m.cfg.Self {
-		return m.checkOwnCosignature(v)
-	}
-	if v.Size > m.Head().Size() {
-		m.cosignatures.keepEarly(v)
-		return nil
-	}
-	return m.checkCosignature(v)
-}
-
-// checkOwnCosignature handles this member's own cosignature when a peer sends it back. It is not counted again. If it
-// is newer than the signer memory, then the memory was rolled back or a second copy of this member is running, and the
-// machine diverges.
-func (m *Machine) checkOwnCosignature(v cosignature) []Output {
-	if mem := m.lastSigned(); mem == nil || v.Size > mem.Size || (v.Size == mem.Size && (v.time > mem.Time || v.Root != mem.Root)) {
-		m.Diverge(fmt.Errorf("a peer has this member's cosignature on size %d, which its signer memory does not record", v.Size))
-		return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
-	}
-	return nil
-}
-
-// checkCosignature compares a peer's verified cosignature with this node's history, which must reach its size.
-func (m *Machine) checkCosignature(v cosignature) []Output {
-	if v.Size < m.final.Size() {
-		return m.checkOldCosignature(v)
-	}
-	for _, s := range m.states() {
-		if s.Size() == v.Size && s.Root() == v.Root {
-			if !m.countsFor(v, s) || !m.cosignatures.count(v) {
-				return nil
-			}
-			return m.refresh(v.Size)
-		}
-	}
-	// The root differs, or none of this node's blocks ends at that size.
-	if !m.committedTo(v.Size) {
-		m.cosignatures.keepEarly(v) // this member may be on the wrong branch, so keep it for later
-		return nil
-	}
-	if !m.cosignatures.contradict(v) {
-		return nil
-	}
-	if b := m.electorsOf(v.Size).now; m.cosignatures.against(v, b) >= b.quorum {
-		m.Diverge(fmt.Errorf("a quorum cosigned a different log at size %d", v.Size))
-	}
-	return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
-}
-
-// checkOldCosignature compares a cosignature below the final size with the earlier final checkpoints. A matching root
-// only means that the peer is behind. A different root is evidence of a conflict.
-func (m *Machine) checkOldCosignature(v cosignature) []Output {
-	i := slices.IndexFunc(m.settled, func(cp tlog.Checkpoint) bool { return cp.Size == v.Size })
-	if i < 0 || m.settled[i].Root == v.Root || !m.cosignatures.contradict(v) {
-		return nil
-	}
-	return []Output{Conflict{Checkpoint: v.Checkpoint, Signature: v.sig}}
-}
-
-// states returns the final state followed by the pending states.
-func (m *Machine) states() []*state.State {
-	out := []*state.State{m.final}
-	for _, p := range m.pending {
-		out = append(out, p.State)
-	}
-	return out
-}
-
-// finalise emits a Finalise for the highest block that a quorum of its electors has cosigned. That quorum also makes
-// all lower blocks final, including handovers.
-func (m *Machine) finalise(now ledger.Millis) []Output {
-	if m.persisting {
-		return nil
-	}
-	for i, p := range slices.Backward(m.pending) {
-		size := p.State.Size()
-		e := m.electors(p.State)
-		if m.cosignatures.tally(size, e.now) < e.now.quorum || m.joining() && !m.publishable(size, e) {
-			continue
-		}
-		if m.cosignatures.backdated(size, e.now) && m.holdBack(p, now) {
-			continue
-		}
-		f := Finalise{Blocks: m.pending[: i+1 : i+1], Checkpoint: m.checkpoint(p.State), Cosigners: m.cosignatures.cosigners(size, e.all())}
-		m.persisting, m.persists = true, finality{m.log, f.Cosigners}
-		return []Output{f}
-	}
-	return nil
-}
-
-// backdatedDelay is how long a block waits for more cosignatures, if its quorum needs a backdated one. The honest
-// members can then form the quorum by themselves. The block still becomes final while one of them is down.
-const backdatedDelay ledger.Millis = 500
-
-// holdBack reports whether a block must still wait for better cosignatures. The wait starts with the first call,
-// and not when the cosignature arrives, because a dishonest leader can send that before its block.
-func (m *Machine) holdBack(p *Pending, now ledger.Millis) bool {
-	p.heldSince = cmp.Or(p.heldSince, now)
-	return p.heldSince <= now && now < p.heldSince+m.backdatedDelay // a clock that is set back ends the wait
-}
-
-// onPersisted advances the final state to the given height.
-func (m *Machine) onPersisted(height uint64) {
-	m.persisting = false
-	if len(m.pending) > 0 && m.pending[0].Block.Header.Height <= height {
-		m.finality = m.persists
-		m.stuck.stalled, m.stuck.contested = 0, 0
-	}
-	for len(m.pending) > 0 && m.pending[0].Block.Header.Height <= height {
-		if m.settled = append(m.settled, m.checkpoint(m.final)); len(m.settled) > maxSettled {
-			m.settled = m.settled[1:]
-		}
-		m.final = m.pending[0].State
-		m.final.Detach()
-		m.pending = m.pending[1:]
-	}
-	if len(m.pending) > 0 {
-		// The final state's writes are now in the store, so its child reads them from there.
-		m.pending[0].State.Detach()
-	}
-	m.cosignatures.forget(m.final.Size())
-	m.forgetVotes()
-	clear(m.verified)
-	m.certify()
 }

@@ -19,12 +19,19 @@ type Recovery struct {
 
 // Recovery returns the current recovery status.
 func (m *Machine) Recovery() Recovery {
-	r := Recovery{Sealed: m.promises.Sealed, ToleratesFault: m.electors(m.final).next.toleratesFault(), Voted: len(m.ownVotes()), Certified: m.final.Channel().Height, Contested: m.contested(), Wants: maps.Clone(m.wants)}
-	if m.cert != nil && m.cert.Log == m.log {
-		r.Certified = max(r.Certified, m.cert.Height)
+	r := Recovery{
+		Sealed:         m.memory.promises.Sealed,
+		ToleratesFault: m.chain.finalElectors().next.toleratesFault(),
+		Voted:          len(m.memory.ownVotes()),
+		Certified:      m.chain.finalHeight(),
+		Contested:      m.votes.contested(),
+		Wants:          maps.Clone(m.seals.wants),
 	}
-	if m.want != nil {
-		log := *m.want
+	if m.certs.newest != nil && m.certs.newest.Log == m.chain.log {
+		r.Certified = max(r.Certified, m.certs.newest.Height)
+	}
+	if m.seals.want != nil {
+		log := *m.seals.want
 		r.Want = &log
 	}
 	return r
@@ -33,9 +40,9 @@ func (m *Machine) Recovery() Recovery {
 // VotedTo returns the greatest height in the open log at which one of the keys is known to have voted, or 0. A member
 // that has lost its signer memory requests this from its peers.
 func (m *Machine) VotedTo(keys []ledger.Hash) (height uint64) {
-	for s, by := range m.ballots {
+	for s, by := range m.votes.ballots {
 		for _, key := range keys {
-			if s.log == m.log && len(by[key]) > 0 {
+			if s.log == m.chain.log && len(by[key]) > 0 {
 				height = max(height, s.height)
 			}
 		}
@@ -43,18 +50,12 @@ func (m *Machine) VotedTo(keys []ledger.Hash) (height uint64) {
 	return height
 }
 
-// noteCosignature records a member's newest cosignature and its time.
-func (m *Machine) noteCosignature(v cosignature) {
-	m.cosignatures.noteNewest(v)
-	m.cosignedAt[v.name] = max(m.cosignedAt[v.name], v.time)
-}
-
 // Cosigned returns the time of each member's latest cosignature, by cosigner name. Times are Unix seconds by the
 // signer's clock. A member is absent if neither this machine nor its predecessors received a cosignature from it.
 func (m *Machine) Cosigned() map[string]uint64 {
-	out := maps.Clone(m.cosignedAt)
-	if m.memory != nil {
-		out[m.cfg.Self] = m.memory.Time
+	out := maps.Clone(m.cosigning.cosignedAt)
+	if m.memory.signed != nil {
+		out[m.self.name] = m.memory.signed.Time
 	}
 	return out
 }
