@@ -286,8 +286,9 @@ func (s *suite) lostStatuses() {
 
 // TestEveryCallerJoinsAlike checks that StatusOf and Evidence refuse the same pairs of proofs as Verdict does.
 func TestEveryCallerJoinsAlike(t *testing.T) {
+	all := vectors(t)
 	policy, found := made().four.c.Set.Policy(0), 0
-	for _, v := range vectors(t) {
+	for _, v := range all {
 		if !strings.HasPrefix(v.Name, "continuation: ") || !strings.HasSuffix(v.Name, " status") {
 			continue
 		}
