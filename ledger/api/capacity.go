@@ -7,7 +7,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
-// MaxFollowers limits the concurrent change feed requests across all channels of a node.
+// MaxFollowers limits the concurrent change feed requests of a node.
 const MaxFollowers = 512
 
 // These constants limit the concurrent requests of each kind. One client may use at most a quarter of the slots, so
