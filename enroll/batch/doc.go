@@ -10,5 +10,5 @@
 // certificates. Only the search for duplicates needs memory for each device: some tens of bytes in a check or a dry
 // run. A submission needs one byte for each device and at most about 40 MB more.
 //
-// docs/guides/factory/README.md is the user guide and describes the files.
+// docs/guides/factory/README.md is the user guide.
 package batch
