@@ -4,14 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/signing"
 )
 
 // memberKeys is the result of "quorate channel keys".
@@ -63,7 +65,7 @@ The node does not need governance.key or the admin keys. Keep them on another ma
 
 // generate generates a member's keys in dir, and the further keys in more.
 func (f *keysFlags) generate(dir string, more ...cli.NewKeyFile) (*memberKeys, error) {
-	files, err := signing.MemberKeyFiles(dir, f.only)
+	files, err := memberKeyFiles(dir, f.only)
 	if err != nil {
 		return nil, err
 	}
@@ -97,4 +99,20 @@ func showKeys(w io.Writer, k *memberKeys) error {
 	cli.PrintLine(w, "Send the directory %s to the member that writes the draft. It contains only public keys.",
 		k.Public)
 	return nil
+}
+
+// memberKeyFiles describes the named keys of a member in dir, or all seven if names is empty.
+func memberKeyFiles(dir string, names []string) (files []cli.NewKeyFile, _ error) {
+	purposes := bootstrap.PurposeNames()
+	if len(names) == 0 {
+		names = slices.Sorted(maps.Keys(purposes))
+	}
+	for _, name := range names {
+		purpose, err := input.Named("key", name, purposes)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, cli.NewKeyFile{Name: filepath.Join(dir, name), Kind: bootstrap.MemberKeyKind(purpose), OrFile: true})
+	}
+	return files, nil
 }

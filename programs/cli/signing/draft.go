@@ -3,9 +3,6 @@ package signing
 import (
 	"fmt"
 	"io"
-	"maps"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -148,20 +145,4 @@ func (m *MainChannel) CheckDraft(d *ledger.ChannelDraft) error {
 		return input.Usage(err)
 	}
 	return nil
-}
-
-// MemberKeyFiles describes the named keys of a member in dir, or all seven if names is empty.
-func MemberKeyFiles(dir string, names []string) (files []cli.NewKeyFile, _ error) {
-	purposes := bootstrap.PurposeNames()
-	if len(names) == 0 {
-		names = slices.Sorted(maps.Keys(purposes))
-	}
-	for _, name := range names {
-		purpose, err := input.Named("key", name, purposes)
-		if err != nil {
-			return nil, err
-		}
-		files = append(files, cli.NewKeyFile{Name: filepath.Join(dir, name), Kind: bootstrap.MemberKeyKind(purpose), OrFile: true})
-	}
-	return files, nil
 }
