@@ -139,7 +139,7 @@ func FuzzHistory(f *testing.F) {
 }
 
 // keyDevice returns the device that a key belongs to.
-func keyDevice(f *testing.F, n *node.Node, key ledger.Hash) ledger.Hash {
+func keyDevice(f *testing.F, n *node.Member, key ledger.Hash) ledger.Hash {
 	k, err := record.ReadKey(record.GetterOf(f.Context(), n), key)
 	if err != nil || k == nil {
 		f.Fatal(k, err)

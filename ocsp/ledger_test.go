@@ -60,7 +60,7 @@ func TestOverALedger(t *testing.T) {
 		t.Fatalf("got genesis time %v, %v", genesis, err)
 	}
 	const slow = 3 * time.Minute
-	looked := &lookupCounter{Node: n}
+	looked := &lookupCounter{Member: n}
 	r := responder(t, NewLedgerSource(looked), func(c *Config) {
 		c.ArchiveCutoff = genesis
 		c.Now = func() time.Time { return cl.Now().Add(-slow) }
@@ -150,7 +150,7 @@ func TestOverALedger(t *testing.T) {
 
 // lookupCounter is a node that counts CertID lookups.
 type lookupCounter struct {
-	*node.Node
+	*node.Member
 	n int
 }
 
@@ -158,7 +158,7 @@ func (l *lookupCounter) Record(ctx context.Context, kind record.Kind, key []byte
 	if kind == record.KindCertID {
 		l.n++
 	}
-	return l.Node.Record(ctx, kind, key)
+	return l.Member.Record(ctx, kind, key)
 }
 
 // TestProofsMustMatchStatus checks that the responder answers tryLater if the proof shows a worse status than the

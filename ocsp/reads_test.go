@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -25,49 +26,43 @@ import (
 
 // readCounter is a node that counts the reads from its index, by kind.
 type readCounter struct {
-	*node.Node
+	*final.Reader
 	reads map[record.Kind]int
 }
 
 func (c *readCounter) Record(ctx context.Context, kind record.Kind, key []byte) ([]byte, error) {
 	c.reads[kind]++
-	return c.Node.Record(ctx, kind, key)
+	return c.Reader.Record(ctx, kind, key)
 }
 
 func (c *readCounter) Records(
 	ctx context.Context, kind record.Kind, prefix, after []byte,
 ) iter.Seq2[record.Record, error] {
 	c.reads[kind]++
-	return c.Node.Records(ctx, kind, prefix, after)
-}
-
-// openNode initialises and opens a node until the test ends.
-func openNode(t *testing.T, cfg node.Config) *node.Node {
-	t.Helper()
-	if err := node.Init(cfg); err != nil {
-		t.Fatal(err)
-	}
-	n := testkit.Must(node.Open(t.Context(), cfg))
-	t.Cleanup(func() { _ = n.Close() })
-	return n
+	return c.Reader.Records(ctx, kind, prefix, after)
 }
 
 // startMember returns the only member of a consortium, and a function that makes a transaction final there.
-func startMember(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit func(tx []byte)) {
-	n := openNode(t, nodetest.Config(c, vfs.NewMem(), &ledgertest.Clock{}))
-	return n, func(tx []byte) { testkit.Must(n.Submit(t.Context(), tx)) }
+func startMember(t *testing.T, c *ledgertest.Consortium) (_ *final.Reader, commit func(tx []byte)) {
+	cfg := nodetest.Config(c, vfs.NewMem(), &ledgertest.Clock{})
+	testkit.Check(t, node.Init(cfg))
+	n := testkit.Must(node.Open(t.Context(), cfg))
+	t.Cleanup(func() { _ = n.Close() })
+	return n.Reader, func(tx []byte) { testkit.Must(n.Submit(t.Context(), tx)) }
 }
 
 // startReplica is like startMember, for a replica.
-func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit func(tx []byte)) {
+func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *final.Reader, commit func(tx []byte)) {
 	copies := make(chan *node.Copy, 1)
 	follow := func(_ context.Context, to *node.Copy) { copies <- to }
-	n := openNode(t, node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
+	cfg := node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
 		Genesis: c.Genesis, Now: (&ledgertest.Clock{}).Now,
-		Log:     slog.New(slog.DiscardHandler),
-		Replica: &node.ReplicaConfig{Trust: c.Policy(), Follow: follow}})
+		Log: slog.New(slog.DiscardHandler)}
+	testkit.Check(t, node.Init(cfg))
+	n := testkit.Must(node.OpenReplica(cfg, node.ReplicaConfig{Trust: c.Policy(), Follow: follow}))
 	log, to, at := ledgertest.NewChronicle(c), <-copies, ledgertest.Start
-	return n, func(tx []byte) {
+	t.Cleanup(func() { _ = n.Close() })
+	return n.Reader, func(tx []byte) {
 		at = at.Add(time.Second)
 		log.Block(at, state.Direct{}, tx)
 		log.Cosign(at, "ca-a")
@@ -81,7 +76,7 @@ func startReplica(t *testing.T, c *ledgertest.Consortium) (_ *node.Node, commit 
 // about. A status chunk serves 1,024 entries, and is read again only after one of them has changed.
 func TestUncachedAnswerReadsOneRecord(t *testing.T) {
 	type reads = map[record.Kind]int
-	for name, start := range map[string]func(*testing.T, *ledgertest.Consortium) (*node.Node, func([]byte)){
+	for name, start := range map[string]func(*testing.T, *ledgertest.Consortium) (*final.Reader, func([]byte)){
 		"member": startMember, "replica": startReplica,
 	} {
 		t.Run(name, func(t *testing.T) {

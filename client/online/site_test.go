@@ -25,7 +25,7 @@ import (
 type site struct {
 	*ledgertest.Consortium
 	clock *ledgertest.Clock
-	node  *node.Node
+	node  *node.Member
 	url   string
 	nonce uint64
 	close []func()

@@ -15,16 +15,17 @@ var stages = []struct {
 	marks []string // substrings of a function's full name
 }{
 	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
-	{"second cosignature (ML-DSA)", []string{"node.(*Node).collectPostQuantum", "node.(*Node).gather", "node.(*Node).peerMLDSA"}},
+	{"second cosignature (ML-DSA)", []string{"node.(*postQuantum)."}},
 	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
 	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Checkpoint.Cosign", "tlog.Checkpoint.Sign", "tlog.(*Policy).Verify"}},
-	{"index", []string{"node.(*store).commit", "cockroachdb/pebble"}},
+	{"index", []string{"final.(*index).commit", "cockroachdb/pebble"}},
 	{"tiles", []string{"ledger/tilestore."}},
 	{"validate and update the state", []string{"ledger/state."}},
 	{"parse transactions and blocks", []string{"ledger.ParseSubmission", "ledger.ParseBlock", "profile.Parse"}},
 	{"ordering: Raft and its storage", []string{"hashicorp/raft", "go.etcd.io/bbolt", "ledger/order."}},
 	{"benchmark client", []string{"client.", "main.(*publishBench)", "main.(*bench)"}},
-	{"network and API responses", []string{"net/http", "crypto/tls", "ledger/peer.", "node.(*exchange)", "ledger/api."}},
+	{"network and API responses", []string{"net/http", "crypto/tls", "ledger/peer.", "node.(*exchange)",
+		"node.(*peers)", "ledger/api."}},
 	{"runtime: scheduling, system calls", []string{"runtime."}},
 }
 

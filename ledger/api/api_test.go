@@ -49,7 +49,7 @@ func (h noErrors) Handle(_ context.Context, r slog.Record) error {
 type testNode struct {
 	c      *ledgertest.Consortium
 	clock  *ledgertest.Clock
-	node   *node.Node
+	node   *node.Member
 	server *httptest.Server
 	oracle *nodetest.Oracle
 }

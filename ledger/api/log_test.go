@@ -19,7 +19,7 @@ import (
 // inLog serves the node as if its newest log had the given number. The returned client has a policy of log 0.
 func (s *testNode) inLog(t *testing.T, number uint64) (*client.Client, *httptest.Server) {
 	t.Helper()
-	n := &nodetest.LaterLog{Node: s.node, C: s.c, Number: number}
+	n := &nodetest.LaterLog{Member: s.node, C: s.c, Number: number}
 	web := httptest.NewServer(described(t, api.New(api.Config{Channel: "main", Reader: n, Submit: n, Epochs: n, Sealed: n, Changed: n.Changed,
 		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")}, Logger: slog.New(noErrors{t})})))
 	t.Cleanup(web.Close)
@@ -146,7 +146,7 @@ func TestFollowIntoLaterLog(t *testing.T) {
 // of the next log.
 func TestFollowerMeetsAnotherHistory(t *testing.T) {
 	s, other := serve(t, 5), serve(t, 6)
-	node := &nodetest.LaterLog{Node: s.node, C: s.c}
+	node := &nodetest.LaterLog{Member: s.node, C: s.c}
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api.New(api.Config{Channel: "main", Reader: node, Submit: node, Epochs: node, Logger: slog.New(noErrors{t})}).ServeHTTP(w, r)
 	}))
@@ -164,14 +164,14 @@ func TestFollowerMeetsAnotherHistory(t *testing.T) {
 	for i := range 5 {
 		other.publish(t, 200+i)
 	}
-	*node = nodetest.LaterLog{Node: other.node, C: s.c, Number: 1}
+	*node = nodetest.LaterLog{Member: other.node, C: s.c, Number: 1}
 	if got, err := f.Next(t.Context(), 0); !refused(err) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if f.Known() != known {
 		t.Errorf("the follower moved to %+v from %+v", f.Known(), known)
 	}
-	*node = nodetest.LaterLog{Node: s.node, C: s.c, Number: 1}
+	*node = nodetest.LaterLog{Member: s.node, C: s.c, Number: 1}
 	s.publish(t, 300)
 	caughtUp(t, f, 1)
 }

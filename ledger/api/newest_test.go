@@ -23,7 +23,7 @@ import (
 
 // An outdatedMember is a member that presents an earlier final state as the newest.
 type outdatedMember struct {
-	*node.Node
+	*node.Member
 	size   uint64 // the size of the earlier tree
 	epoch  []byte
 	status ledger.StatusAnswer
@@ -59,14 +59,14 @@ func (l *laggingMember) Reached(_ context.Context, size uint64) error {
 
 func (l *laggingMember) Epoch(ctx context.Context) ([]byte, error) {
 	if l.there.Load() {
-		return l.Node.Epoch(ctx)
+		return l.Member.Epoch(ctx)
 	}
 	return l.outdatedMember.Epoch(ctx)
 }
 
 func (l *laggingMember) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
 	if l.there.Load() {
-		return l.Node.Status(ctx, index)
+		return l.Member.Status(ctx, index)
 	}
 	return l.outdatedMember.Status(ctx, index)
 }
@@ -93,16 +93,16 @@ func newRevokedSite(t *testing.T) *revokedSite {
 	}
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)
 	s := &revokedSite{Cluster: c, t: t, logIndex: submit(1, ledgertest.Publish(der), "acme-cells/line").Verdicts[0].LogIndex}
-	s.before.Node = c.Node("ca-d")
-	head, err := s.before.Node.Head(t.Context())
+	s.before.Member = c.Node("ca-d")
+	head, err := s.before.Member.Head(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.before.size = head.Size
-	if s.before.epoch, err = s.before.Node.Epoch(t.Context()); err != nil {
+	if s.before.epoch, err = s.before.Member.Epoch(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if s.before.status, err = s.before.Node.Status(t.Context(), s.logIndex); err != nil {
+	if s.before.status, err = s.before.Member.Status(t.Context(), s.logIndex); err != nil {
 		t.Fatal(err)
 	}
 	submit(2, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")), LogIndex: &s.logIndex,
@@ -197,7 +197,7 @@ func TestNewestNeedsQuorum(t *testing.T) {
 func TestNewestWaitsForCosignedState(t *testing.T) {
 	s := newRevokedSite(t)
 	a, b, d := s.before, s.before, &laggingMember{outdatedMember: s.before, cosigned: true}
-	a.Node, b.Node = s.Node("ca-a"), s.Node("ca-b")
+	a.Member, b.Member = s.Node("ca-a"), s.Node("ca-b")
 	now, err := s.client(s.serve("ca-a", "ca-a", &a), s.serve("ca-b", "ca-b", &b), s.serve("ca-d", "ca-d", d)).Newest(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -57,12 +57,12 @@ func TestByteAllowance(t *testing.T) {
 	expect("a suspension", reason.Accepted, change(0, ledger.Suspend, ledger.CertificateHold))
 
 	var allowance uint64
-	err = node.EditRecords(t.Context(), n, record.KindOrg, func(o *record.Org) {
+	err = node.EditRecords(n, record.KindOrg, func(o *record.Org) {
 		if o.Name == "acme-cells" {
 			allowance = o.Allowance()
 		}
 	})
-	if err = cmp.Or(err, node.EditRecords(t.Context(), n, record.KindUsage, func(u *record.Usage) {
+	if err = cmp.Or(err, node.EditRecords(n, record.KindUsage, func(u *record.Usage) {
 		if u.Bytes.Used > 0 {
 			u.Bytes.Used = allowance + 100_000
 		}
@@ -110,9 +110,9 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 	_, refused := n.Submit(t.Context(), revoke(1)) // It has no target yet, and is charged to the admins.
 	_, published := n.Submit(t.Context(), publish(1))
 	proposer, count := ledger.Sum(c.SPKI("ca-a/block")), record.ByteCount{Used: 3 << 28, Second: uint64(ledgertest.Start.Unix())}
-	err = cmp.Or(refused, published, node.EditRecords(t.Context(), n, record.KindChannel, func(ch *record.Channel) {
+	err = cmp.Or(refused, published, node.EditRecords(n, record.KindChannel, func(ch *record.Channel) {
 		ch.Wasted = map[ledger.Hash]record.ByteCount{proposer: count}
-	}), node.EditRecords(t.Context(), n, record.KindUsage, func(u *record.Usage) { u.Bytes.Used <<= 32 }), n.Close())
+	}), node.EditRecords(n, record.KindUsage, func(u *record.Usage) { u.Bytes.Used <<= 32 }), n.Close())
 	if err != nil {
 		t.Fatal(err)
 	}

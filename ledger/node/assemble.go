@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/ed25519"
@@ -19,12 +18,12 @@ import (
 // block would be rejected.
 func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
 	for {
-		block, ref, err := a.n.propose(ctx, a.log, prev, view, txs)
+		block, ref, err := a.propose(ctx, a.log, prev, view, txs)
 		if !errors.Is(err, errNotNow) {
 			return block, ref, err
 		}
 		select {
-		case <-a.n.ticked:
+		case <-a.driver.ticked:
 		case <-ctx.Done():
 			return nil, order.Ref{}, ctx.Err()
 		}
@@ -40,77 +39,40 @@ type draft struct {
 
 // propose assembles a block, or returns errNotNow if the caller must wait. The loop only decides whether this member
 // may propose. The calling goroutine checks the transactions.
-func (n *Node) propose(ctx context.Context, log uint64, prev order.Ref, view uint64,
+func (a app) propose(ctx context.Context, log uint64, prev order.Ref, view uint64,
 	txs [][]byte) ([]byte, order.Ref, error) {
-	d := draft{log: log, view: view}
-	err := n.run(ctx, func() (err error) {
-		if err := n.mayPropose(log, prev, view); err != nil {
-			return err
-		}
-		if log > n.machine.Head().Channel().Log {
-			if n.opened == nil || n.opened.Decoded.Log != log {
-				return fmt.Errorf("this node has not received the opening of log %d", log)
-			}
-			d.opening = n.opened.Opening.Encode()
-		}
-		d.tip, err = n.acquireTip()
-		return err
-	})
+	d, err := a.driver.draft(ctx, log, prev, view)
 	if err != nil {
 		return nil, order.Ref{}, err
 	}
-	defer d.release()
-	return n.assemble(ctx, d, txs)
-}
-
-// mayPropose returns why this member cannot propose the block after prev, or nil. It never allows a second header for
-// one height and view, because two such headers are evidence of misbehaviour. It runs on the loop.
-func (n *Node) mayPropose(log uint64, prev order.Ref, view uint64) error {
-	if log != n.machine.Log() {
-		return fmt.Errorf("log %d is sealed", log)
-	}
-	if n.machine.Ordered() || n.machine.Pending() >= ledger.MaxPending || n.logTimeAhead() > 0 {
-		return errNotNow
-	}
-	if err := cmp.Or(n.failed(), n.machine.Outdated(), n.machine.Divergence()); err != nil {
-		return err
-	}
-	ch := n.machine.Head().Channel()
-	// The height of prev may be higher: the last delivered block had no effect, or a quorum voted for another one.
-	if prev.Height < ch.Height {
-		return fmt.Errorf("the orderer builds on height %d, this node is at %d", prev.Height, ch.Height)
-	}
-	if prev.View == view && prev.Height > ch.Height {
-		return fmt.Errorf("this member's block at height %d of view %d had no effect, "+
-			"and it must not sign another in the same view", prev.Height, view)
-	}
-	return nil
+	defer d.Release()
+	return a.assemble(ctx, d, txs)
 }
 
 // assemble builds and signs a block from the transactions that are still valid.
-func (n *Node) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, order.Ref, error) {
+func (a app) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, order.Ref, error) {
 	head := d.headState(context.Background())
 	members, err := head.Members()
 	if err != nil {
 		return nil, order.Ref{}, err
 	}
 	// Block times must increase, even if this clock is behind that of the previous leader.
-	ch, now := head.Channel(), n.now(head)
-	in, err := n.stillValid(head, txs, now)
+	ch, now := head.Channel(), a.cfg.blockTime(head)
+	in, err := a.stillValid(head, txs, now)
 	if err != nil {
 		return nil, order.Ref{}, err
 	}
-	key := n.keyIn(members, ledger.KeyBlock)
+	key := a.keyring.keyIn(members, ledger.KeyBlock)
 	if key == nil {
 		return nil, order.Ref{}, fmt.Errorf("this node lacks its block key for member set %d", members.Number)
 	}
 	proposer := ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))
-	wasted, err := state.WouldWaste(head, proposer, in, now, n.stateFacts())
+	wasted, err := state.WouldWaste(head, proposer, in, now, a.facts.forState())
 	if err != nil {
 		return nil, order.Ref{}, err
 	}
 	for _, r := range wasted {
-		n.dropped(r.ID, r.Why)
+		a.waiters.dropped(r.ID, r.Why)
 		in = slices.DeleteFunc(in, func(tx *ledger.Parsed) bool { return tx.ID == r.ID })
 	}
 	if len(in) == 0 {
@@ -118,7 +80,7 @@ func (n *Node) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, ord
 	}
 	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: d.log, Height: ch.Height + 1,
 		View: d.view, Previous: ch.Header, Payload: ledger.PayloadHash(d.opening, in), Time: now, Proposer: proposer}
-	signed, err := n.signHeader(ctx, h, key)
+	signed, err := a.signHeader(ctx, h, key)
 	if err != nil {
 		return nil, order.Ref{}, fmt.Errorf("signing height %d: %w", h.Height, err)
 	}
@@ -127,35 +89,35 @@ func (n *Node) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, ord
 }
 
 // signHeader signs h. It asks a key outside the process on the loop, so that a leader whose key hangs gives way.
-func (n *Node) signHeader(ctx context.Context, h *ledger.Header, key crypto.Signer) (ledger.SignedHeader, error) {
+func (a app) signHeader(ctx context.Context, h *ledger.Header, key crypto.Signer) (ledger.SignedHeader, error) {
 	if _, outside := key.(retryingKey); outside {
-		return onLoop(ctx, n, func() (ledger.SignedHeader, error) { return h.Sign(key) })
+		return onLoop(ctx, a.loop, func() (ledger.SignedHeader, error) { return h.Sign(key) })
 	}
 	return h.Sign(key)
 }
 
 // stillValid returns the pooled transactions that would get a log entry after head, and answers the clients of the
 // others. It returns order.ErrNothing if none is left.
-func (n *Node) stillValid(head *state.State, txs [][]byte, now ledger.Millis) (in []*ledger.Parsed, err error) {
+func (a app) stillValid(head *state.State, txs [][]byte, now ledger.Millis) (in []*ledger.Parsed, err error) {
 	seen := map[ledger.Hash]bool{}
 	for _, raw := range txs {
-		tx, err := n.parsed.submission(raw)
+		tx, err := a.parsed.submission(raw)
 		if err != nil {
-			n.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
+			a.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
 			continue
 		}
 		if tx.Tx.Work > 0 {
-			n.pause.propose(n.cfg.Now())
+			a.pause.propose(a.cfg.Now())
 		}
 		if seen[tx.ID] {
 			continue
 		}
-		refusal, err := state.CheckTransaction(head, tx, now, n.stateFacts())
+		refusal, err := state.CheckTransaction(head, tx, now, a.facts.forState())
 		if err != nil {
 			return nil, err
 		}
 		if refusal != nil {
-			n.dropped(tx.ID, refusal)
+			a.waiters.dropped(tx.ID, refusal)
 			continue
 		}
 		seen[tx.ID] = true // only after the check, so that a copy with a bad signature cannot exclude the real one

@@ -41,7 +41,7 @@ type costlyOperation struct {
 // checkGoroutine reports whether the caller may examine a client's bytes.
 func (f watchedFacts) checkGoroutine() bool {
 	stack := string(debug.Stack())
-	if strings.Contains(stack, "node.(*Node).loop(") && !strings.Contains(stack, "node.(*Node).execute(") {
+	if strings.Contains(stack, "node.(*loop).serve(") && !strings.Contains(stack, "node.(*guard).execute(") {
 		f.t.Errorf("the loop examines a client's bytes:\n%s", stack)
 		return false
 	}
@@ -69,7 +69,7 @@ func (f watchedFacts) Operation(digest ledger.Hash, body []byte) *state.Examined
 
 // startWatched opens a single member with watchedFacts, whose costly operation is body.
 func startWatched(t *testing.T, c *ledgertest.Consortium, body []byte,
-	more func(*node.Config)) (*node.Node, *ledgertest.Clock, *costlyOperation) {
+	more func(*node.Config)) (*node.Member, *ledgertest.Clock, *costlyOperation) {
 	t.Helper()
 	costly := &costlyOperation{t: t, digest: ledger.Sum(body),
 		reached: make(chan struct{}, 1), release: make(chan struct{})}
@@ -95,8 +95,8 @@ func TestCostlyRequestsDelayNobodyElse(t *testing.T) {
 	// The node must parse a certificate that names a CA, to find out whether it authenticates an unknown signer.
 	body := ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, CA: &ledger.Hash{1},
 		Certificate: c.Device("OTHER-1", "other-cells.example", 0)})
-	for name, attack := range map[string]func(context.Context, *node.Node, uint64) error{
-		"submissions without a key": func(ctx context.Context, n *node.Node, nonce uint64) error {
+	for name, attack := range map[string]func(context.Context, *node.Member, uint64) error{
+		"submissions without a key": func(ctx context.Context, n *node.Member, nonce uint64) error {
 			_, err := n.Submit(ctx, c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body},
 				"nobody"))
 			if _, refused := reason.CodeOf(err); refused {
@@ -104,7 +104,7 @@ func TestCostlyRequestsDelayNobodyElse(t *testing.T) {
 			}
 			return fmt.Errorf("got %v, want a refusal", err)
 		},
-		"a vendor's dry runs": func(ctx context.Context, n *node.Node, nonce uint64) error {
+		"a vendor's dry runs": func(ctx context.Context, n *node.Member, nonce uint64) error {
 			options := ledgertest.TxOptions{Nonce: nonce, Purpose: ledger.ForDryRun}
 			_, err := n.DryRun(ctx, c.Tx(ledgertest.Start, options, [][]byte{body}, "other-cells/line"))
 			return err

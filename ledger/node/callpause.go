@@ -11,6 +11,7 @@ import (
 const (
 	maxCallPause = 250 * time.Millisecond // the longest time for which a leader holds calls back for revocations
 	maxCallsWait = 2 * time.Second        // the longest time for which it waits until a block of calls is final
+	maxArrived   = 1 << 12                // the number of urgent transactions that it remembers
 )
 
 // callPause makes a leader hold contract calls back until the revocations that it knows of are final. A block of calls
@@ -59,7 +60,7 @@ func (p *callPause) remaining(now time.Time) <-chan struct{} {
 func (p *callPause) note(id ledger.Hash) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.arrived == nil || len(p.arrived) >= maxPending { // a follower never begins a pause
+	if p.arrived == nil || len(p.arrived) >= maxArrived { // a follower never begins a pause
 		p.arrived = map[ledger.Hash]bool{}
 	}
 	p.arrived[id] = true
@@ -78,16 +79,16 @@ func (p *callPause) final(id ledger.Hash) {
 // pauseCalls implements order.PoolConfig.Pause. It first waits until the last block is executed, so that the next one is
 // filled as late as possible. After a block of calls it waits until that is final. A leader that ran ahead of the other
 // members would queue a second block of calls at them, ahead of the next revocation.
-func (n *Node) pauseCalls(ctx context.Context) (pause <-chan struct{}) {
-	for n.run(ctx, func() error {
-		if n.machine.Ordered() || n.machine.Pending() > 0 && n.pause.justProposed(n.cfg.Now()) {
+func (d *driver) pauseCalls(ctx context.Context) (pause <-chan struct{}) {
+	for d.loop.run(ctx, func() error {
+		if d.machine.Ordered() || d.machine.Pending() > 0 && d.pause.justProposed(d.cfg.Now()) {
 			return errNotNow
 		}
-		pause = n.pause.remaining(n.cfg.Now())
+		pause = d.pause.remaining(d.cfg.Now())
 		return nil
 	}) == errNotNow {
 		select {
-		case <-n.ticked:
+		case <-d.ticked:
 		case <-ctx.Done():
 			return nil
 		}

@@ -24,27 +24,27 @@ type continued struct {
 }
 
 // readContinued reads the plan that this member applied last.
-func (n *Node) readContinued() error {
-	raw, err := durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Continued), layout.MaxContinued)
+func readContinued(cfg *Config) (*continued, error) {
+	raw, err := durablefs.Read(cfg.FS, path.Join(cfg.Dir, layout.Continued), layout.MaxContinued)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return &continued{}, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	applied, err := layout.ParseContinued(raw)
 	if err != nil {
-		return fmt.Errorf("%w: %s: %w", layout.ErrDamaged, layout.Continued, err)
+		return nil, fmt.Errorf("%w: %s: %w", layout.ErrDamaged, layout.Continued, err)
 	}
-	n.continued = continued{applied.Plan, map[ledger.Hash]*ledger.Block{}}
+	plan := &continued{applied.Plan, map[ledger.Hash]*ledger.Block{}}
 	for _, raw := range applied.Blocks {
 		b, err := ledger.ParseBlock(raw)
 		if err != nil {
-			return fmt.Errorf("%w: %s: %w", layout.ErrDamaged, layout.Continued, err)
+			return nil, fmt.Errorf("%w: %s: %w", layout.ErrDamaged, layout.Continued, err)
 		}
-		n.continued.blocks[b.Hash] = b
+		plan.blocks[b.Hash] = b
 	}
-	return nil
+	return plan, nil
 }
 
 // peerHeads has the cosigned checkpoints that the peers have shown. A member that has lost its data has also lost the
@@ -85,18 +85,18 @@ func (h *peerHeads) size() uint64 {
 }
 
 // doubts records a peer's checkpoint, and reports whether this node must not catch up to it; see peerHeads.note.
-func (n *Node) doubts(peer string, cp tlog.Checkpoint) bool {
-	set := n.membership.Load().newest
-	return n.heads.note(peer, cp, len(set.Members)-int(set.Quorum))
+func (p *peers) doubts(peer string, cp tlog.Checkpoint) bool {
+	set := p.roster.sets.Load().newest
+	return p.heads.note(peer, cp, len(set.Members)-int(set.Quorum))
 }
 
 // checkNotAbandoned returns an error for a cosigned checkpoint that goes beyond the point at which a later log continued.
 // Catching up to it would take this node to another history, and waiting for its size would stop this node from signing.
-func (n *Node) checkNotAbandoned(cp tlog.Checkpoint) error {
-	abandoned := cp.Log() < n.continued.Log && cp.Size > n.continued.Size
-	if v, err := n.acquire(); err == nil { // This also protects a member that did not apply the plan itself.
-		abandoned = abandoned || cp.Log() < tlog.Checkpoint{Origin: v.head.Origin}.Log() && cp.Size > v.head.Size
-		v.release()
+func (p *peers) checkNotAbandoned(cp tlog.Checkpoint) error {
+	abandoned := cp.Log() < p.continued.Log && cp.Size > p.continued.Size
+	if v, err := p.store.Acquire(); err == nil { // This also protects a member that did not apply the plan itself.
+		abandoned = abandoned || cp.Log() < tlog.Checkpoint{Origin: v.Head.Origin}.Log() && cp.Size > v.Head.Size
+		v.Release()
 	}
 	if abandoned {
 		return fmt.Errorf("its %d entries of log %d were abandoned after a lost quorum", cp.Size, cp.Log())

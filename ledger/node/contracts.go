@@ -2,23 +2,44 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"iter"
+	"runtime"
+	"sync"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
-	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
+// contracts runs queries and dry runs for the clients of a member or a replica. It is safe for concurrent use.
+type contracts struct {
+	cfg    *Config
+	store  *final.Store
+	facts  *factCache
+	maxLag time.Duration // the age from which the final state is refused; 0 means never
+
+	dryRuns *share.Turns // a quarter of the processors, because no quota pays for dry runs
+	queries *share.Turns // half of the processors
+	running sync.RWMutex // read-locked while contract code runs
+}
+
+func newContracts(cfg *Config, store *final.Store, facts *factCache, maxLag time.Duration) *contracts {
+	quarter := max(1, runtime.GOMAXPROCS(0)/4)
+	return &contracts{cfg: cfg, store: store, facts: facts, maxLag: maxLag,
+		dryRuns: share.NewTurns(quarter, quarter), queries: share.NewTurns(2*quarter, 2*quarter)}
+}
+
 // Query runs a contract's query on the final state and returns its encoded result and the cursor of the next page. A
 // *reason.Error is the contract's outcome.
-func (n *Node) Query(ctx context.Context, q contract.Query) (result []byte, next string, err error) {
-	err = n.turns.queries.Do(ctx, share.ClientOf(ctx), func() error {
-		return n.onFinal(ctx, func(s snapshot) (err error) {
-			result, next, err = state.Query(s.state, s, q, n.now(s.state), n.facts)
+func (c *contracts) Query(ctx context.Context, q contract.Query) (result []byte, next string, err error) {
+	err = c.queries.Do(ctx, share.ClientOf(ctx), func() error {
+		return c.onFinal(ctx, func(v *final.View) (err error) {
+			c.running.RLock()
+			defer c.running.RUnlock()
+			result, next, err = state.Query(v.State, v.Scanner(ctx), q, c.cfg.blockTime(v.State), c.facts)
 			return err
 		})
 	})
@@ -26,24 +47,19 @@ func (n *Node) Query(ctx context.Context, q contract.Query) (result []byte, next
 }
 
 // Declaration returns the commands and queries of a deployed contract.
-func (n *Node) Declaration(ctx context.Context, name string) (*contract.Declaration, error) {
-	v, err := n.viewFor(ctx)
+func (c *contracts) Declaration(ctx context.Context, name string) (*contract.Declaration, error) {
+	v, err := c.store.AcquireFor(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
-	return state.Declaration(v.state, snapshot{ctx, v}, name, n.facts)
+	defer v.Release()
+	return state.Declaration(v.State, v.Scanner(ctx), name, c.facts)
 }
 
-// DryRun implements ledger.Submitter. A member uses its newest executed state, and a replica its final state.
-func (n *Node) DryRun(ctx context.Context, submission []byte) (verdicts []ledger.Verdict, err error) {
-	if n.cfg.Replica == nil {
-		// The block that the loop is executing may be final at the member that the client asked before.
-		if err := n.awaitLoop(ctx); err != nil {
-			return nil, err
-		}
-	}
-	err = n.turns.dryRuns.Do(ctx, share.ClientOf(ctx), func() error {
+// dryRun tries a transaction on the state that onNewest passes to its argument.
+func (c *contracts) dryRun(ctx context.Context, submission []byte,
+	onNewest func(func(*state.State) error) error) (verdicts []ledger.Verdict, err error) {
+	err = c.dryRuns.Do(ctx, share.ClientOf(ctx), func() error {
 		tx, err := parseSubmission(submission, ledger.ForDryRun)
 		if err != nil {
 			return err
@@ -51,143 +67,34 @@ func (n *Node) DryRun(ctx context.Context, submission []byte) (verdicts []ledger
 		if err := checkBulkRevocations(tx); err != nil {
 			return err
 		}
-		return n.onNewest(ctx, func(s *state.State) (err error) {
-			verdicts, err = state.Try(s, tx, n.now(s), n.stateFacts())
+		return onNewest(func(s *state.State) (err error) {
+			c.running.RLock()
+			defer c.running.RUnlock()
+			verdicts, err = state.Try(s, tx, c.cfg.blockTime(s), c.facts.forState())
 			return err
 		})
 	})
 	return verdicts, err
 }
 
-// onNewest runs f, which may run contract code, on the newest state that the node has.
-func (n *Node) onNewest(ctx context.Context, f func(*state.State) error) error {
-	if n.cfg.Replica != nil {
-		return n.onFinal(ctx, func(s snapshot) error { return f(s.state.On(s)) })
-	}
-	t, err := n.acquireTip()
+// onFinal runs f on a view of the final state.
+func (c *contracts) onFinal(ctx context.Context, f func(*final.View) error) error {
+	v, err := c.store.AcquireFor(ctx)
 	if err != nil {
 		return err
 	}
-	defer t.release()
-	n.lastAttempt.RLock()
-	defer n.lastAttempt.RUnlock()
-	return f(t.headState(ctx))
-}
-
-// onFinal runs f, which may run contract code, on a snapshot of the final state.
-func (n *Node) onFinal(ctx context.Context, f func(snapshot) error) error {
-	v, err := n.viewFor(ctx)
-	if err != nil {
-		return err
-	}
-	defer v.release()
-	if refusal := n.checkCurrent(v.head); refusal != nil { // The results do not say how old they are.
+	defer v.Release()
+	if refusal := c.checkCurrent(v.Head); refusal != nil { // The results do not say how old they are.
 		return refusal
 	}
-	n.lastAttempt.RLock()
-	defer n.lastAttempt.RUnlock()
-	return f(snapshot{ctx, v})
+	return f(v)
 }
 
-// snapshot adapts a view to state.Scanner. Its reads fail once the context has ended, which stops the contract.
-type snapshot struct {
-	ctx context.Context
-	*view
-}
-
-// Get implements state.Scanner.
-func (s snapshot) Get(key []byte) ([]byte, error) {
-	if err := s.ctx.Err(); err != nil {
-		return nil, err
+// checkCurrent refuses an old head at a replica. A clock that is far behind cannot tell, so it counts as old too.
+func (c *contracts) checkCurrent(head ledger.Head) *reason.Error {
+	if c.maxLag == 0 || c.cfg.Now().Sub(head.Time).Abs() <= c.maxLag {
+		return nil
 	}
-	return s.record(record.Kind(key[0]), key[1:])
-}
-
-// Scan implements state.Scanner.
-func (s snapshot) Scan(kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
-	return func(yield func(record.Record, error) bool) {
-		for rec, err := range records(s.snap, kind, prefix, after) {
-			if err == nil {
-				err = s.ctx.Err()
-			}
-			if !yield(rec, err) {
-				return
-			}
-		}
-	}
-}
-
-// checkCalls rejects a transaction with a work limit that would enter the urgent lane, where it would delay
-// revocations.
-func checkCalls(tx *ledger.Parsed) error {
-	if tx.Tx.Work > 0 && (ledger.Revokes(tx) || urgent(tx)) {
-		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke or only change statuses; send those separately")
-	}
-	return nil
-}
-
-// work returns the work that a transaction declares.
-func (p *parseCache) work(raw []byte) uint64 {
-	tx, err := p.submission(raw)
-	if err != nil {
-		return 0
-	}
-	return tx.Tx.TotalWork()
-}
-
-// weight returns a transaction's signature weight.
-func (p *parseCache) weight(raw []byte) uint64 {
-	tx, err := p.submission(raw)
-	if err != nil {
-		return 0
-	}
-	return tx.Weight()
-}
-
-// Contract implements state.Facts.
-func (f *factCache) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
-	return f.contracts.Load(name, hash, source)
-}
-
-// CheckContract implements state.Facts.
-func (f *factCache) CheckContract(source []byte) (contract.Contract, error) {
-	return f.contracts.Compile(source)
-}
-
-// warmCall verifies the detached signatures of a call in advance, if its work limit pays for them.
-func (f *factCache) warmCall(tx *ledger.Tx, args any) {
-	c, ok := args.(*ledger.Call)
-	if !ok || c.Signed == nil || c.SignatureWork() > tx.Work {
-		return
-	}
-	message := c.Message(tx.Channel)
-	for _, s := range c.Signed.Signatures {
-		f.Transaction(s.SPKI, s.Over(message))
-	}
-}
-
-// addOutcomes completes the recorded verdicts of accepted calls from their entries.
-func (n *Node) addOutcomes(v *view, tx *ledger.TxEntry, verdicts []ledger.Verdict) error {
-	env, err := ledger.ParseEnvelope(tx.Envelope, ledger.ForLedger)
-	if err != nil || env.Tx.Work == 0 {
-		return err
-	}
-	for i, verdict := range verdicts {
-		if verdict.Code != reason.Accepted {
-			continue
-		}
-		raw, err := n.entry(v, verdict.LogIndex)
-		if err != nil {
-			return err
-		}
-		e, err := ledger.ParseEntry(raw)
-		if err != nil {
-			return fmt.Errorf("parsing log entry %d: %w", verdict.LogIndex, err)
-		}
-		if e.Op != nil && e.Op.Effects.Call != nil {
-			c := e.Op.Effects.Call
-			verdicts[i].Call = &ledger.CallOutcome{Work: c.Work, Writes: c.Writes, Result: c.Result}
-		}
-	}
-	return nil
+	return reason.New(reason.Busy, "this replica's newest checkpoint is from %s, and its clock says %s",
+		head.Time.Format(time.RFC3339), c.cfg.Now().UTC().Format(time.RFC3339))
 }

@@ -70,7 +70,7 @@ func mustInit(t *testing.T, c *ledgertest.Consortium, fs vfs.FS) {
 }
 
 // startSingle runs the only member of a consortium in memory until the test ends.
-func startSingle(t *testing.T, c *ledgertest.Consortium) (*node.Node, *ledgertest.Clock) {
+func startSingle(t *testing.T, c *ledgertest.Consortium) (*node.Member, *ledgertest.Clock) {
 	t.Helper()
 	fs, clock := vfs.NewMem(), &ledgertest.Clock{}
 	mustInit(t, c, fs)

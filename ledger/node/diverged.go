@@ -18,20 +18,18 @@ import (
 
 // markDiverged durably records that this member has diverged, then logs it and fails all waiting clients. It runs on
 // the loop.
-func (n *Node) markDiverged(why error) error {
+func (d *driver) markDiverged(why error) error {
 	// After a crash before this write, the next start detects the divergence again, either from the signer memory or
 	// from the cosignatures that peers resend.
-	if err := durablefs.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {
+	if err := durablefs.Replace(d.cfg.FS, path.Join(d.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {
 		return fmt.Errorf("recording that this member diverged: %w", err)
 	}
-	n.diverged.Store(true)
-	n.cfg.Log.Error("DIVERGED: this node has stopped signing and only serves its final state", "why", why,
+	d.diverged.Store(true)
+	d.cfg.Log.Error("DIVERGED: this node has stopped signing and only serves its final state", "why", why,
 		"then", "compare this build with the other members' builds, install the right one, and recover the member; see docs/guides/member/operations.md")
 	refusal := reason.New(reason.Diverged, "%v", why)
-	n.answerAll(refusal)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.view == nil {
+	d.waiters.answerAll(refusal)
+	if d.store.Origin() == "" {
 		return refusal // nothing to serve: the directory was wiped, or the node stopped while catching up
 	}
 	return nil
@@ -39,22 +37,22 @@ func (n *Node) markDiverged(why error) error {
 
 // divergence returns why this member must not sign, or nil if it may. It checks for a recorded divergence, then
 // compares the signer memory with the log.
-func (n *Node) divergence(st *state.State, f *layout.Final) (why, err error) {
-	name := path.Join(n.cfg.Dir, layout.Diverged)
-	if there, err := durablefs.Exists(n.cfg.FS, name); err != nil {
+func (d *driver) divergence(st *state.State, f *layout.Final) (why, err error) {
+	name := path.Join(d.cfg.Dir, layout.Diverged)
+	if there, err := durablefs.Exists(d.cfg.FS, name); err != nil {
 		return nil, err
 	} else if there {
-		raw, err := durablefs.Read(n.cfg.FS, name, layout.MaxDiverged)
+		raw, err := durablefs.Read(d.cfg.FS, name, layout.MaxDiverged)
 		return errors.New(string(raw)), err
 	}
-	m := n.signer.Last()
+	m := d.signer.Last()
 	if m == nil || m.Size >= f.Size {
 		return nil, nil
 	}
-	if over, err := n.replaced(*m, st); over || err != nil {
+	if over, err := d.store.Replaced(*m, st); over || err != nil {
 		return nil, err
 	}
-	root, err := tlog.TreeRoot(n.tiles, m.Size)
+	root, err := tlog.TreeRoot(d.store.Tiles(), m.Size)
 	if err == nil && root != m.Root {
 		why = fmt.Errorf("this member's signed root at size %d differs from the root of its own log", m.Size)
 	}

@@ -1,36 +1,59 @@
 package node
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// keepEvidence stores a member's cosignature that contradicts this node's log. Anyone can verify it and compare it with
+// evidence stores the proofs that members have misbehaved, and bans the leaders among them. It writes on the loop.
+type evidence struct {
+	cfg    *Config
+	store  *final.Store
+	loop   *loop
+	tasks  *tasks
+	roster *roster
+	peers  *peers
+
+	banned  atomic.Pointer[map[ledger.Hash]bool] // block keys that provably equivocated
+	accused map[string]bool                      // members against which evidence was logged; owned by the loop
+
+	processing sync.Mutex           // guards the fields below
+	completed  map[string]bool      // files that completeAll has finished
+	warned     map[string]time.Time // when each proof was last sent, by file and member
+}
+
+// keepConflict stores a member's cosignature that contradicts this node's log. Anyone can verify it and compare it with
 // the log. The node keeps at most one file per member and tree size.
-func (n *Node) keepEvidence(o commit.Conflict) error {
+func (e *evidence) keepConflict(o commit.Conflict) error {
 	note := tlog.FormatNote(o.Checkpoint, []tlog.Signature{o.Signature})
-	member := strings.TrimPrefix(o.Signature.Name, n.members().CosignerName(""))
-	kept, err := n.keepFile(member, fmt.Sprint(o.Checkpoint.Size), note)
-	if n.shouldLogEvidence(member, kept) {
-		n.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member", member, "note", string(note))
+	member := strings.TrimPrefix(o.Signature.Name, e.roster.members().CosignerName(""))
+	kept, err := e.keepFile(member, fmt.Sprint(o.Checkpoint.Size), note)
+	if e.shouldLog(member, kept) {
+		e.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member", member, "note", string(note))
 	}
 	return err
 }
 
-// shouldLogEvidence reports whether to log evidence against a member. It does so for newly stored evidence, and for the
+// shouldLog reports whether to log evidence against a member. It does so for newly stored evidence, and for the
 // first evidence against each member since the start even if that was not stored. Repeated evidence cannot flood the
 // log.
-func (n *Node) shouldLogEvidence(member string, kept bool) bool {
-	first := !n.accused[member]
-	n.accused[member] = true
+func (e *evidence) shouldLog(member string, kept bool) bool {
+	first := !e.accused[member]
+	e.accused[member] = true
 	return kept || first
 }
 
@@ -40,16 +63,16 @@ const maxEvidence = 256
 
 // keepFile durably stores evidence under the name "<against>-<about>". Only against may contain hyphens. It writes
 // nothing if the file exists or maxEvidence is reached, so repeated evidence costs only a lookup.
-func (n *Node) keepFile(against, about string, data []byte) (kept bool, err error) {
-	dir := path.Join(n.cfg.Dir, layout.Evidence)
+func (e *evidence) keepFile(against, about string, data []byte) (kept bool, err error) {
+	dir := path.Join(e.cfg.Dir, layout.Evidence)
 	name := against + "-" + about
-	if there, err := durablefs.Exists(n.cfg.FS, path.Join(dir, name)); there || err != nil {
+	if there, err := durablefs.Exists(e.cfg.FS, path.Join(dir, name)); there || err != nil {
 		return false, err
 	}
-	if err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, dir); err != nil {
+	if err := durablefs.MkdirAll(e.cfg.FS, e.cfg.Dir, dir); err != nil {
 		return false, err
 	}
-	there, err := n.cfg.FS.List(dir)
+	there, err := e.cfg.FS.List(dir)
 	if err != nil {
 		return false, fmt.Errorf("storing evidence: %w", err)
 	}
@@ -57,37 +80,37 @@ func (n *Node) keepFile(against, about string, data []byte) (kept bool, err erro
 	if len(there) >= maxEvidence {
 		return false, nil
 	}
-	if err := durablefs.Replace(n.cfg.FS, path.Join(dir, name), data); err != nil {
+	if err := durablefs.Replace(e.cfg.FS, path.Join(dir, name), data); err != nil {
 		return false, fmt.Errorf("storing evidence: %w", err)
 	}
 	return true, nil
 }
 
 // keepContradiction stores two contradictory statements of a member, once per fact.
-func (n *Node) keepContradiction(c *ledger.Contradiction) error {
-	s := n.membership.Load()
+func (e *evidence) keepContradiction(c *ledger.Contradiction) error {
+	s := e.roster.sets.Load()
 	fact, refusal := c.Check(s.channel, s.known)
 	if refusal != nil {
 		// The machine has already checked them, and a peer's input must not stop the node.
-		n.cfg.Log.Error("ignoring evidence that proves no contradiction", "why", refusal)
+		e.cfg.Log.Error("ignoring evidence that proves no contradiction", "why", refusal)
 		return nil
 	}
 	id := fact.ID()
-	kept, err := n.keepFile(fmt.Sprintf("%v-%d", fact.Kind, fact.Member), fmt.Sprintf("%x", id[:8]), c.Encode())
-	if n.shouldLogEvidence(fmt.Sprint("member ", fact.Member), kept) {
-		n.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what", fact.String())
+	kept, err := e.keepFile(fmt.Sprintf("%v-%d", fact.Kind, fact.Member), fmt.Sprintf("%x", id[:8]), c.Encode())
+	if e.shouldLog(fmt.Sprint("member ", fact.Member), kept) {
+		e.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what", fact.String())
 	}
 	return err
 }
 
-// evidence returns the names of the completely written evidence files.
-func (n *Node) evidence() ([]string, error) {
-	dir := path.Join(n.cfg.Dir, layout.Evidence)
-	there, err := durablefs.Exists(n.cfg.FS, dir)
+// files returns the names of the completely written evidence files.
+func (e *evidence) files() ([]string, error) {
+	dir := path.Join(e.cfg.Dir, layout.Evidence)
+	there, err := durablefs.Exists(e.cfg.FS, dir)
 	if err != nil || !there {
 		return nil, err
 	}
-	names, err := n.cfg.FS.List(dir)
+	names, err := e.cfg.FS.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("listing the evidence: %w", err)
 	}
@@ -95,6 +118,92 @@ func (n *Node) evidence() ([]string, error) {
 }
 
 // readFile reads an evidence file.
-func (n *Node) readFile(name string) ([]byte, error) {
-	return durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.Evidence, name), 1<<16)
+func (e *evidence) readFile(name string) ([]byte, error) {
+	return durablefs.Read(e.cfg.FS, path.Join(e.cfg.Dir, layout.Evidence, name), 1<<16)
+}
+
+// equivocated handles the proof that a member signed two headers for the same log, height and view.
+func (e *evidence) equivocated(o commit.Equivocation) error {
+	h, err := o.A.Decode()
+	if err != nil {
+		return err
+	}
+	return e.banProposer(h.Proposer, ledger.Contradict(ledger.TwoHeaders, ledger.Encode(o.A), ledger.Encode(o.B)))
+}
+
+// banProposer stores the proof that a block key equivocated, and stops accepting its owner as leader. It runs on the
+// loop.
+func (e *evidence) banProposer(key ledger.Hash, proof *ledger.Contradiction) error {
+	if err := e.keepContradiction(proof); err != nil {
+		return err
+	}
+	e.ban(key)
+	return nil
+}
+
+// votedTwice stores the proof that a member cast two conflicting votes.
+func (e *evidence) votedTwice(o commit.DoubleVote) error {
+	return e.keepContradiction(ledger.Contradict(ledger.TwoVotes, ledger.Encode(o.A), ledger.Encode(o.B)))
+}
+
+func (e *evidence) ban(key ledger.Hash) {
+	next := map[ledger.Hash]bool{key: true}
+	if old := e.banned.Load(); old != nil {
+		maps.Copy(next, *old)
+	}
+	e.banned.Store(&next)
+}
+
+func (e *evidence) isBanned(key ledger.Hash) bool {
+	b := e.banned.Load()
+	return b != nil && (*b)[key]
+}
+
+// isBannedMember reports whether a member's current block key has provably equivocated. Such a member may not lead
+// until it rotates the key.
+func (e *evidence) isBannedMember(member string) bool {
+	row := e.roster.members().ByName(member)
+	return row != nil && e.isBanned(ledger.Sum(row.Keys[ledger.KeyBlock]))
+}
+
+// load rebuilds the set of banned block keys from the evidence files. It skips files that prove nothing.
+func (e *evidence) load() error {
+	names, err := e.files()
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, ledger.TwoHeaders.String()+"-") {
+			continue
+		}
+		raw, err := e.readFile(name)
+		if err != nil {
+			return err
+		}
+		key, err := e.equivocatingKey(raw)
+		if err != nil {
+			e.cfg.Log.Warn("ignoring an invalid evidence file", "file", name, "err", err)
+			continue
+		}
+		e.ban(key)
+	}
+	return nil
+}
+
+// equivocatingKey verifies a proof that a block key signed two headers for the same log, height and view, and returns
+// the key's id.
+func (e *evidence) equivocatingKey(raw []byte) (ledger.Hash, error) {
+	c, err := ledger.ParseContradiction(raw)
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	s := e.roster.sets.Load()
+	fact, refusal := c.Check(s.channel, s.known)
+	if refusal != nil {
+		return ledger.Hash{}, refusal
+	}
+	if fact.Kind != ledger.TwoHeaders {
+		return ledger.Hash{}, errors.New("the evidence is not two headers for the same log, height and view")
+	}
+	return fact.Key, nil
 }

@@ -1,43 +1,33 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
-	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // exchange sends this member's cosignatures to every peer and receives theirs (step 7 of the commit path). Each peer
 // has one sending goroutine and a bounded outbox that keeps the newest items. Responses carry the peer's own newest
 // cosignature, so the sender also learns the peer's progress.
 type exchange struct {
-	n               *Node
-	http            *http.Client
-	unauthenticated *http.Client
-	clocks          clocks
-	versions        peerVersions
-	inbound         *share.Slots // concurrency slots for bundles received from peers
+	cfg    *Config
+	tasks  *tasks
+	roster *roster
+	peers  *peers
+
+	deliver func(context.Context, []commit.Input) error // takes what the peers send; start sets it once
 
 	mu       sync.Mutex
-	running  context.Context // nil before start
-	own      []byte          // this member's newest cosignature, as a note
+	own      []byte // this member's newest cosignature, as a note
 	ownAt    commit.Statement
 	want     *uint64              // the log that this member wants sealed, if any
 	boxes    map[string]*outbox   // by peer
 	lastSeen map[string]time.Time // when each peer last sent a message, by this node's clock
-	wg       sync.WaitGroup
 }
 
 // outbox holds the messages that one peer has not yet acknowledged.
@@ -70,21 +60,11 @@ const (
 	octetStream    = "application/octet-stream"
 )
 
-func newExchange(n *Node) *exchange {
-	x := &exchange{n: n, http: n.cfg.Network.Client(), unauthenticated: n.cfg.Network.UnauthenticatedClient(), boxes: map[string]*outbox{}, lastSeen: map[string]time.Time{},
-		inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
-	if wrap := n.cfg.WrapExchange; wrap != nil {
-		x.http.Transport, x.unauthenticated.Transport = wrap(x.http.Transport), wrap(x.unauthenticated.Transport)
-	}
-	x.follow(n.members())
-	return x
-}
-
-// start starts the senders, which run until ctx ends.
-func (x *exchange) start(ctx context.Context) {
+// start starts the senders, which pass the responses to deliver.
+func (x *exchange) start(deliver func(context.Context, []commit.Input) error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.running = ctx
+	x.deliver = deliver
 	for peer, b := range x.boxes {
 		x.begin(peer, b)
 	}
@@ -92,9 +72,9 @@ func (x *exchange) start(ctx context.Context) {
 
 // begin starts the sender for one peer. The caller must hold x.mu.
 func (x *exchange) begin(peer string, b *outbox) {
-	ctx, cancel := context.WithCancel(x.running)
+	ctx, cancel := context.WithCancel(x.tasks.ctx)
 	b.stop = cancel
-	x.wg.Go(func() { x.send(ctx, peer, b) })
+	x.tasks.start(func() { x.send(ctx, peer, b) })
 }
 
 // follow creates an outbox for every other member of set. A member that has left keeps its outbox until the next
@@ -133,7 +113,7 @@ func (x *exchange) followPending(set *ledger.MemberSet) {
 // open creates the missing outboxes for the members of set. The caller must hold x.mu.
 func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 	for _, m := range set.Members {
-		if m.Name == x.n.cfg.Member || x.boxes[m.Name] != nil {
+		if m.Name == x.cfg.Member || x.boxes[m.Name] != nil {
 			continue
 		}
 		b := &outbox{wake: make(chan struct{}, 1), incoming: incoming}
@@ -141,7 +121,7 @@ func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 			b.Notes = [][]byte{x.own}
 			b.poke()
 		}
-		if x.boxes[m.Name] = b; x.running != nil {
+		if x.boxes[m.Name] = b; x.deliver != nil {
 			x.begin(m.Name, b)
 		}
 	}
@@ -157,7 +137,7 @@ func (x *exchange) drop(peer string) {
 
 // release puts this member's cosignature into every outbox. The signer memory must already contain it.
 func (x *exchange) release(s commit.Signed) {
-	note := tlog.FormatNote(tlog.Checkpoint{Origin: x.n.members().Origin(s.Log), Size: s.Size, Root: s.Root}, []tlog.Signature{s.Signature})
+	note := tlog.FormatNote(tlog.Checkpoint{Origin: x.roster.members().Origin(s.Log), Size: s.Size, Root: s.Root}, []tlog.Signature{s.Signature})
 	x.mu.Lock()
 	// An older one is a resent cosignature on a membership change.
 	if s.Log > x.ownAt.Log || s.Log == x.ownAt.Log && s.Size >= x.ownAt.Size {
@@ -181,7 +161,7 @@ func (x *exchange) broadcast(o bundle) {
 func (x *exchange) markSeen(peer string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.lastSeen[peer] = x.n.cfg.Now()
+	x.lastSeen[peer] = x.cfg.Now()
 }
 
 // countReachable returns how many other members of set sent a message within reachableFor. It also wakes the senders of
@@ -250,7 +230,7 @@ func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
 			pause = retryMin
 			continue
 		}
-		x.n.cfg.Log.Debug("cannot send cosignatures to peer", "peer", peer, "err", err)
+		x.cfg.Log.Debug("cannot send cosignatures to peer", "peer", peer, "err", err)
 		x.mu.Lock()
 		newer := b.bundle
 		b.bundle = out
@@ -266,7 +246,7 @@ func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
 
 // roundTrip sends a bundle to a peer and processes the response.
 func (x *exchange) roundTrip(ctx context.Context, peer string, out bundle) error {
-	raw, err := x.post(ctx, peer, pathCosign, out.encode(), maxMessage)
+	raw, err := x.peers.post(ctx, peer, pathCosign, out.encode(), maxMessage)
 	if err != nil {
 		return err
 	}
@@ -282,7 +262,7 @@ func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks b
 	if err != nil {
 		return false, fmt.Errorf("cannot decode the message from %s: %w", peer, err)
 	}
-	name := x.n.members().CosignerName(peer)
+	name := x.roster.members().CosignerName(peer)
 	in, err := b.inputs(name)
 	if err != nil {
 		return false, fmt.Errorf("%s sent %w", peer, err)
@@ -302,17 +282,18 @@ func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks b
 	if len(in) == 0 {
 		return asks, nil
 	}
-	return asks, x.n.run(ctx, func() error {
-		if !x.n.maySign {
-			return ledger.ErrBusy // the peer will retry
-		}
-		for _, i := range in {
-			if err := x.n.step(i); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return asks, x.deliver(ctx, in)
+}
+
+// response returns the answer to a peer's bundle. If the peer asks, it has this member's newest cosignature.
+func (x *exchange) response(asks bool) *bundle {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	answer := &bundle{Want: x.want}
+	if x.own != nil && asks {
+		answer.Notes = [][]byte{x.own}
+	}
+	return answer
 }
 
 // noteWant records whether a peer wants a log sealed, and reports whether to notify the commit machine. It does so for
@@ -325,61 +306,4 @@ func (x *exchange) noteWant(peer string, want *uint64) bool {
 	before := b.wants
 	b.wants = want != nil
 	return before || b.wants
-}
-
-// forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
-// unable to accept the transaction.
-func (x *exchange) forward(ctx context.Context, leader string, tx []byte) error {
-	_, err := x.post(ctx, leader, pathSubmit, tx, 1<<10)
-	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted || code == reason.RateLimited) || err != nil && !ok {
-		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
-	}
-	return err
-}
-
-func (x *exchange) post(ctx context.Context, peer, path string, body []byte, limit int64) ([]byte, error) {
-	return x.do(ctx, http.MethodPost, peer, path, body, limit)
-}
-
-func (x *exchange) do(ctx context.Context, method, peer, path string, body []byte, limit int64) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+peer+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", octetStream)
-	req.Header.Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
-	resp, err := x.http.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	x.clocks.note(peer, resp.Header.Get("Date"))
-	x.versions.note(peer, resp.Header.Get(headerProtocolVersion))
-	return readAnswer(resp, peer, limit)
-}
-
-// getUnauthenticated fetches path from a peer's address without authenticating the server. The caller must verify the
-// result.
-func (x *exchange) getUnauthenticated(ctx context.Context, peer, path string, limit int64) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+peer+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := x.unauthenticated.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	return readAnswer(resp, peer, limit)
-}
-
-func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
-	if resp.StatusCode != http.StatusOK {
-		return nil, problem.Read(resp)
-	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
-	if err == nil && int64(len(data)) > limit {
-		err = fmt.Errorf("the response of %s exceeds %d bytes", peer, limit)
-	}
-	return data, err
 }

@@ -1,14 +1,21 @@
 package node
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"net"
+	"path"
 	"slices"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/node/pending"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -19,56 +26,56 @@ import (
 var ErrNotNow = errNotNow
 
 // Propose assembles a block of the transactions on top of the node's newest block, without waiting.
-func (n *Node) Propose(ctx context.Context, txs ...[]byte) error {
-	return n.ProposeAfter(ctx, app{n: n}.Last().Ref, 99, txs...)
+func (m *Member) Propose(ctx context.Context, txs ...[]byte) error {
+	return m.ProposeAfter(ctx, m.app.Last().Ref, 99, txs...)
 }
 
 // ProposeAfter assembles a block on top of prev.
-func (n *Node) ProposeAfter(ctx context.Context, prev order.Ref, view uint64, txs ...[]byte) error {
-	_, _, err := n.propose(ctx, 0, prev, view, txs)
+func (m *Member) ProposeAfter(ctx context.Context, prev order.Ref, view uint64, txs ...[]byte) error {
+	_, _, err := m.app.propose(ctx, 0, prev, view, txs)
 	return err
 }
 
 // Occupy keeps the node's loop busy while it hashes one megabyte.
-func (n *Node) Occupy(ctx context.Context) error {
-	return n.run(ctx, func() error { ledger.Sum(make([]byte, 1<<20)); return nil })
+func (m *Member) Occupy(ctx context.Context) error {
+	return m.loop.run(ctx, func() error { ledger.Sum(make([]byte, 1<<20)); return nil })
 }
 
 // Hang blocks the node's loop until the channel is closed, as a hanging disk would.
-func (n *Node) Hang(until <-chan struct{}) { n.work <- func() { <-until } }
+func (m *Member) Hang(until <-chan struct{}) { m.loop.work <- func() { <-until } }
 
 // Ticked returns a channel that receives a value after each tick.
-func (n *Node) Ticked() <-chan struct{} { return n.ticked }
+func (m *Member) Ticked() <-chan struct{} { return m.driver.ticked }
 
 // Order passes a transaction directly to the orderer.
-func (n *Node) Order(ctx context.Context, tx []byte) error { return n.engine().Submit(ctx, tx) }
+func (m *Member) Order(ctx context.Context, tx []byte) error { return m.ordering.submit(ctx, tx) }
 
 // NewTaker returns the take method of a new limiter.
 func NewTaker() func(key, id ledger.Hash, now time.Time) bool { return newLimiter().take }
 
 // IsSettled reports whether Settled would return at once.
-func (n *Node) IsSettled(ctx context.Context) (bool, error) {
-	p, err := n.signedSoFar(ctx)
+func (m *Member) IsSettled(ctx context.Context) (bool, error) {
+	p, err := m.driver.signedSoFar(ctx)
 	if err != nil {
 		return false, err
 	}
-	h, err := n.Head(ctx)
+	h, err := m.store.Head(ctx)
 	return p.within(h), err
 }
 
 // HandOver transfers the leadership to another member, if this member leads.
-func (n *Node) HandOver() {
-	if engine := n.raft(); engine != nil {
+func (m *Member) HandOver() {
+	if engine := m.ordering.raft(); engine != nil {
 		engine.HandOver()
 	}
 }
 
 // CatchUpWithFirstPending makes the node catch up to its oldest non-final block, as if a peer had finalised only that
 // block. The cosign function returns the peer's signed checkpoint.
-func (n *Node) CatchUpWithFirstPending(ctx context.Context, cosign func(tlog.Checkpoint) []byte) error {
-	return n.run(ctx, func() error {
-		from := n.machine.Final()
-		x, err := state.Execute(from, n.machine.Above(0)[0].Block, n.facts)
+func (m *Member) CatchUpWithFirstPending(ctx context.Context, cosign func(tlog.Checkpoint) []byte) error {
+	return m.loop.run(ctx, func() error {
+		from := m.driver.machine.Final()
+		x, err := state.Execute(from, m.driver.machine.Above(0)[0].Block, m.intake.facts)
 		if err != nil {
 			return err
 		}
@@ -78,53 +85,57 @@ func (n *Node) CatchUpWithFirstPending(ctx context.Context, cosign func(tlog.Che
 			return err
 		}
 		last := blocks[0].State
-		src := &source{note: cosign(tlog.Checkpoint{Origin: n.members().Origin(n.machine.Log()), Size: last.Size(), Root: last.Root()})}
-		if src.target, err = verifiedBy(n.members(), src.note); err != nil {
+		src := &source{note: cosign(tlog.Checkpoint{Origin: m.roster.members().Origin(m.driver.machine.Log()), Size: last.Size(), Root: last.Root()})}
+		if src.target, err = final.VerifyBy(m.roster.members(), src.note); err != nil {
 			return err
 		}
-		return n.adopt(src, &part{from: from, entries: entries})
+		return m.driver.adopt(src, &part{from: from, entries: entries})
 	})
 }
 
 // DeliverCosignature passes a cosignature to the node as if a peer had sent it.
-func (n *Node) DeliverCosignature(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature) error {
-	return n.run(ctx, func() error { return n.step(commit.Cosigned{Checkpoint: cp, Signature: sig}) })
+func (m *Member) DeliverCosignature(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature) error {
+	return m.loop.run(ctx, func() error { return m.driver.step(commit.Cosigned{Checkpoint: cp, Signature: sig}) })
 }
 
 // RunTick runs one tick, and returns the error that has stopped the node, if any.
-func (n *Node) RunTick(ctx context.Context) error {
-	return n.run(ctx, func() error { n.onTick(); return n.failed() })
+func (m *Member) RunTick(ctx context.Context) error {
+	return m.loop.run(ctx, func() error { m.onTick(); return m.failure.cause() })
 }
 
 // Deposed reports whether the node has told the orderer to stop following a leader.
-func (n *Node) Deposed() bool { return n.deposals.Load() > 0 }
+func (m *Member) Deposed() bool { return m.watchdog.deposals.Load() > 0 }
 
 // AddPending stores a pending revocation without waiting for its result.
-func (n *Node) AddPending(ctx context.Context, raw []byte) error {
-	tx, err := n.parsed.submission(raw)
+func (m *Member) AddPending(ctx context.Context, raw []byte) error {
+	tx, err := m.parsed.submission(raw)
 	if err != nil {
 		return err
 	}
-	x, err := n.addRevocation(ctx, tx, raw)
+	x, err := m.intake.addRevocation(ctx, tx, raw)
 	if x == nil {
 		return err
 	}
-	return n.persistRevocation(ctx, x)
+	return m.intake.persistRevocation(ctx, x)
 }
 
 // AddDecidedPending adds a pending revocation for a transaction that is already final. This can happen to a node that
 // has just caught up.
-func (n *Node) AddDecidedPending(id ledger.Hash, index uint64) {
-	now := n.cfg.Now()
-	_, _ = n.revocations.take(&pendingRevocation{id: id, indexes: []uint64{index}, since: now, visible: true, expires: ledger.MillisOf(now.Add(time.Hour))})
+func (m *Member) AddDecidedPending(id ledger.Hash, index uint64) {
+	now := m.cfg.Now()
+	x, _ := m.revocations.Take(&pending.Revocation{ID: id, Indexes: []uint64{index}, Since: now,
+		Expires: ledger.MillisOf(now.Add(time.Hour))})
+	_ = m.revocations.Write(x)
 }
 
 // FillPending adds pending revocations for a key until its share is full, and returns their ids.
-func (n *Node) FillPending(key ledger.Hash) (ids []ledger.Hash) {
-	now := n.cfg.Now()
+func (m *Member) FillPending(key ledger.Hash) (ids []ledger.Hash) {
+	now := m.cfg.Now()
 	for {
 		id := ledger.Hash{0: byte(len(ids)), 1: byte(len(ids) >> 8), 31: key[0]}
-		if _, err := n.revocations.take(&pendingRevocation{id: id, shares: []ledger.Hash{key}, since: now, submitted: now, sent: now, expires: ledger.MillisOf(now.Add(time.Hour))}); err != nil {
+		x := &pending.Revocation{ID: id, Shares: []ledger.Hash{key}, Since: now,
+			Expires: ledger.MillisOf(now.Add(time.Hour))}
+		if _, err := m.revocations.Take(x); err != nil {
 			return ids
 		}
 		ids = append(ids, id)
@@ -132,7 +143,7 @@ func (n *Node) FillPending(key ledger.Hash) (ids []ledger.Hash) {
 }
 
 // RemovePending removes a pending revocation, as if it had become final.
-func (n *Node) RemovePending(id ledger.Hash) { n.removeRevocation(id) }
+func (m *Member) RemovePending(id ledger.Hash) { m.revocations.Remove(id) }
 
 // Classify returns the submitter of a transaction, and whether the transaction is urgent.
 func Classify(raw []byte) (string, bool) {
@@ -141,8 +152,8 @@ func Classify(raw []byte) (string, bool) {
 }
 
 // Validate runs the check that the orderer makes before it stores a block.
-func (n *Node) Validate(ctx context.Context, view uint64, block []byte) error {
-	return app{n: n}.Validate(ctx, view, block)
+func (m *Member) Validate(ctx context.Context, view uint64, block []byte) error {
+	return m.app.Validate(ctx, view, block)
 }
 
 // WithDial wraps the node's connections to the other members' orderers, so that a test can tamper with them.
@@ -183,18 +194,18 @@ func WithoutNotes(raw []byte, pending func(note []byte) bool) ([]byte, error) {
 }
 
 // Outgoing returns the members that are excluded from leading the open log.
-func (n *Node) Outgoing() []string { return n.orders.Load().outgoing }
+func (m *Member) Outgoing() []string { return m.ordering.current.Load().outgoing }
 
 // Checked reports whether the node knows that the certificate in a body has a valid signature, and would not check it
 // again.
-func (n *Node) Checked(body ledger.Hash) bool {
-	n.facts.mu.Lock()
-	defer n.facts.mu.Unlock()
-	x, ok := n.facts.examined.get(body)
+func (m *Member) Checked(body ledger.Hash) bool {
+	m.intake.facts.mu.Lock()
+	defer m.intake.facts.mu.Unlock()
+	x, ok := m.intake.facts.examined.get(body)
 	if ok {
 		return x.FoundSelfSigned()
 	}
-	_, ok = n.facts.valid.get(body)
+	_, ok = m.intake.facts.valid.get(body)
 	return ok
 }
 
@@ -230,45 +241,51 @@ func Enough(set *ledger.MemberSet, others ...string) bool {
 }
 
 // RetryPending retries the pending revocations, as a tick does, and waits for their recheck.
-func (n *Node) RetryPending(ctx context.Context) error {
-	if err := n.run(ctx, func() error { n.tickLeaderTime(); return nil }); err != nil {
+func (m *Member) RetryPending(ctx context.Context) error {
+	if err := m.loop.run(ctx, func() error { m.revocations.TickLeader(m.ordering.leaderView().leader); return nil }); err != nil {
 		return err
 	}
-	n.rechecking.Lock()
-	n.recheckRevocations()
-	n.rechecking.Unlock()
-	return n.run(ctx, func() error { n.blameLeader(); return nil })
+	m.watchdog.rechecking.Lock()
+	m.watchdog.recheckRevocations()
+	m.watchdog.rechecking.Unlock()
+	return m.loop.run(ctx, func() error {
+		m.driver.stopRenewalIfWithheld()
+		m.watchdog.blameLeader(m.driver.observe())
+		return nil
+	})
 }
 
 // Renew renews the node's cosignature if that is due, as a tick does.
-func (n *Node) Renew(ctx context.Context) error {
-	return n.run(ctx, func() error { return n.step(n.tick()) })
+func (m *Member) Renew(ctx context.Context) error {
+	return m.loop.run(ctx, func() error { return m.driver.step(m.driver.tick()) })
 }
 
 // KeepEvidence stores an evidence file, and reports whether it wrote one.
-func (n *Node) KeepEvidence(against, about string) (bool, error) {
-	return n.keepFile(against, about, []byte(about))
+func (m *Member) KeepEvidence(against, about string) (bool, error) {
+	return m.evidence.keepFile(against, about, []byte(about))
 }
 
 // LogsEvidence reports whether the node would log evidence against a member.
-func (n *Node) LogsEvidence(member string, kept bool) bool { return n.shouldLogEvidence(member, kept) }
+func (m *Member) LogsEvidence(member string, kept bool) bool {
+	return m.evidence.shouldLog(member, kept)
+}
 
 // WantSealed makes the node ask its peers to seal the open log.
-func (n *Node) WantSealed(ctx context.Context) error {
-	return n.run(ctx, func() error { n.announceWant(commit.Want{Log: n.machine.Log()}); return nil })
+func (m *Member) WantSealed(ctx context.Context) error {
+	return m.loop.run(ctx, func() error { m.driver.announceWant(commit.Want{Log: m.driver.machine.Log()}); return nil })
 }
 
 // WantedSeal returns the log that the node asks its peers to seal, or nil.
-func (n *Node) WantedSeal() *uint64 {
-	n.exchange.mu.Lock()
-	defer n.exchange.mu.Unlock()
-	return n.exchange.want
+func (m *Member) WantedSeal() *uint64 {
+	m.exchange.mu.Lock()
+	defer m.exchange.mu.Unlock()
+	return m.exchange.want
 }
 
 // PartOf returns the number of entries that this node fetches from another node's tiles in one part with the given
 // deadline.
-func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (entries int, err error) {
-	from, err := onLoop(ctx, n, func() (*state.State, error) { return n.machine.Final(), nil })
+func (m *Member) PartOf(ctx context.Context, other *Member, until time.Time) (entries int, err error) {
+	from, err := onLoop(ctx, m.loop, func() (*state.State, error) { return m.driver.machine.Final(), nil })
 	if err != nil {
 		return 0, err
 	}
@@ -276,7 +293,7 @@ func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (entrie
 	if err != nil {
 		return 0, err
 	}
-	src := &source{target: &tlog.Verified{Checkpoint: tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}}, tiles: other.tiles, until: until}
+	src := &source{target: &tlog.Verified{Checkpoint: tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}}, tiles: other.store.Tiles(), until: until}
 	p, err := src.next(from, 0)
 	if err != nil {
 		return 0, err
@@ -285,19 +302,19 @@ func (n *Node) PartOf(ctx context.Context, other *Node, until time.Time) (entrie
 }
 
 // Waiting reports whether the node would tell the commit machine that a transaction has waited for too long.
-func (n *Node) Waiting(ctx context.Context) (bool, error) {
-	return onLoop(ctx, n, func() (bool, error) { return n.tick().Waiting, nil })
+func (m *Member) Waiting(ctx context.Context) (bool, error) {
+	return onLoop(ctx, m.loop, func() (bool, error) { return m.driver.tick().Waiting, nil })
 }
 
 // ReportOverdue tells a member that a transaction has waited here, without checking it.
-func (n *Node) ReportOverdue(ctx context.Context, member string, raw []byte) error {
-	_, err := n.exchange.post(ctx, member, pathOverdue, raw, 1<<10)
+func (m *Member) ReportOverdue(ctx context.Context, member string, raw []byte) error {
+	_, err := m.peers.post(ctx, member, pathOverdue, raw, 1<<10)
 	return err
 }
 
 // UseUpRate spends all the tokens of an unregistered key at this node.
-func (n *Node) UseUpRate(key ledger.Hash) {
-	for i := byte(0); n.keys.take(key, ledger.Hash{1, i}, n.cfg.Now()); i++ {
+func (m *Member) UseUpRate(key ledger.Hash) {
+	for i := byte(0); m.intake.limiter.take(key, ledger.Hash{1, i}, m.cfg.Now()); i++ {
 	}
 }
 
@@ -305,15 +322,15 @@ func (n *Node) UseUpRate(key ledger.Hash) {
 func WrapFacts(cfg *Config, wrap func(state.Facts) state.Facts) { cfg.facts = wrap }
 
 // Failed reports whether the node has stopped because of an error.
-func (n *Node) Failed() bool { return n.failed() != nil }
+func (m *Member) Failed() bool { return m.failure.cause() != nil }
 
 // Accept checks a transaction as Submit does, but does not pass it to the orderer.
-func (n *Node) Accept(ctx context.Context, raw []byte) error {
-	tx, err := n.parsed.submission(raw)
+func (m *Member) Accept(ctx context.Context, raw []byte) error {
+	tx, err := m.parsed.submission(raw)
 	if err != nil {
 		return err
 	}
-	return n.accept(ctx, tx)
+	return m.intake.accept(ctx, tx)
 }
 
 // ProposeOnly makes a leader propose exactly the given transactions when its pool starts with trigger.
@@ -334,28 +351,29 @@ func (f fixedBlock) Assemble(ctx context.Context, prev order.Ref, view uint64, t
 	return f.App.Assemble(ctx, prev, view, txs)
 }
 
-// EditRecords changes the records of one kind on disk, without a block. The node must then be restarted.
-func EditRecords[T any](ctx context.Context, n *Node, kind record.Kind, edit func(*T)) error {
-	return n.run(ctx, func() error {
-		for rec, err := range n.Records(ctx, kind, nil, nil) {
-			var v T
-			if err := cmp.Or(err, ledger.Decode(rec.Value, &v)); err != nil {
-				return err
-			}
-			edit(&v)
-			if err := n.store.db.Set(state.Key(kind, rec.Key), ledger.Encode(v), nil); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+// EditRecords closes a node, and changes its records of one kind on disk, without a block.
+func EditRecords[T any](m *Member, kind record.Kind, edit func(*T)) error {
+	if err := m.Close(); err != nil {
+		return err
+	}
+	db := testkit.Must(pebble.Open(path.Join(m.cfg.Dir, layout.Index), &pebble.Options{FS: m.cfg.FS}))
+	it := testkit.Must(db.NewIter(&pebble.IterOptions{
+		LowerBound: state.Key(kind, nil), UpperBound: state.Key(kind+1, nil)}))
+	var errs []error
+	for ok := it.First(); ok; ok = it.Next() {
+		var v T
+		err := ledger.Decode(it.Value(), &v)
+		edit(&v)
+		errs = append(errs, err, db.Set(it.Key(), ledger.Encode(v), pebble.Sync))
+	}
+	return errors.Join(append(errs, it.Close(), db.Close())...)
 }
 
 // AcceptFromPeer checks a transaction as if a member had forwarded it.
-func (n *Node) AcceptFromPeer(ctx context.Context, raw []byte) error {
-	tx, err := n.parsed.submission(raw)
+func (m *Member) AcceptFromPeer(ctx context.Context, raw []byte) error {
+	tx, err := m.parsed.submission(raw)
 	if err != nil {
 		return err
 	}
-	return n.acceptFrom(ctx, tx, true)
+	return m.intake.acceptFrom(ctx, tx, true)
 }

@@ -26,6 +26,7 @@ type factCache struct {
 	rules ledger.RuleEngine
 
 	contracts *contract.Cache
+	wrap      func(state.Facts) state.Facts // see Config.facts
 }
 
 const (
@@ -46,6 +47,14 @@ func newFactCache(engines state.Engines) *factCache {
 }
 
 var _ state.Facts = (*factCache)(nil)
+
+// forState returns the facts with which transactions are checked and blocks are executed.
+func (f *factCache) forState() state.Facts {
+	if f.wrap != nil {
+		return f.wrap(f)
+	}
+	return f
+}
 
 // generations is a bounded map with two generations. Each holds at most most entries, and at most room bytes plus one
 // entry.
@@ -196,4 +205,26 @@ func (f *factCache) warm(tx *ledger.Parsed) {
 		})
 	}
 	wg.Wait()
+}
+
+// Contract implements state.Facts.
+func (f *factCache) Contract(name string, hash ledger.Hash, source func() ([]byte, error)) (contract.Contract, error) {
+	return f.contracts.Load(name, hash, source)
+}
+
+// CheckContract implements state.Facts.
+func (f *factCache) CheckContract(source []byte) (contract.Contract, error) {
+	return f.contracts.Compile(source)
+}
+
+// warmCall verifies the detached signatures of a call in advance, if its work limit pays for them.
+func (f *factCache) warmCall(tx *ledger.Tx, args any) {
+	c, ok := args.(*ledger.Call)
+	if !ok || c.Signed == nil || c.SignatureWork() > tx.Work {
+		return
+	}
+	message := c.Message(tx.Channel)
+	for _, s := range c.Signed.Signatures {
+		f.Transaction(s.SPKI, s.Over(message))
+	}
 }

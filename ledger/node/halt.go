@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -24,6 +25,29 @@ import (
 
 // maxAttempts is the number of times that a node begins a block before it halts.
 const maxAttempts = 2
+
+// The guard keeps a block from crashing the member again and again. The loop owns it.
+type guard struct {
+	cfg      *Config
+	tasks    *tasks
+	facts    *factCache
+	failure  *failure
+	roster   *roster
+	peers    *peers
+	ordering *ordering
+
+	// contractCode keeps dry runs and queries from running during the last attempt at a block. A crash that one of
+	// those causes is then never blamed on a transaction.
+	contractCode sync.Locker
+	attempts     attempts
+	statements   map[ledger.Hash]*statement // crash statements that the final log lacks, by block
+}
+
+// progress says how far the log has come, and so which blocks no longer matter.
+type progress struct {
+	finalHeight uint64
+	opened      *ledger.OpeningMessage // opening of the newest log; nil in log 0
+}
 
 // attempts tracks the execution of blocks. The loop owns it.
 type attempts struct {
@@ -46,96 +70,88 @@ func (a *attempts) write(x layout.Attempt, sync bool) error {
 }
 
 // openAttempts reads the file that an earlier process left, or creates it.
-func (n *Node) openAttempts() error {
-	name := path.Join(n.cfg.Dir, layout.Executing)
-	raw, err := durablefs.Read(n.cfg.FS, name, layout.MaxAttempt)
+func (g *guard) openAttempts() error {
+	name := path.Join(g.cfg.Dir, layout.Executing)
+	raw, err := durablefs.Read(g.cfg.FS, name, layout.MaxAttempt)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = durablefs.Replace(n.cfg.FS, name, layout.Attempt{}.Encode())
+		err = durablefs.Replace(g.cfg.FS, name, layout.Attempt{}.Encode())
 	}
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", layout.Executing, err)
 	}
-	file, err := n.cfg.FS.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
+	file, err := g.cfg.FS.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", layout.Executing, err)
 	}
-	n.attempts = attempts{file: file, unfinished: layout.ParseAttempt(raw)}
+	g.attempts = attempts{file: file, unfinished: layout.ParseAttempt(raw)}
 	return nil
 }
 
 // unfinished returns the attempt that an earlier process did not finish. It returns zero if that no longer matters: the
 // height is final, a later log starts below it, or a newer statement has arrived.
-func (n *Node) unfinished() layout.Attempt {
-	a := n.attempts.unfinished
-	abandoned := n.opened != nil && n.opened.Decoded.Log > a.Log && n.opened.Decoded.Start.Height < a.Height
-	if a.Height <= n.machine.Final().Channel().Height || abandoned || int(a.Refused) != len(n.refusedIn(a.Block)) {
+func (g *guard) unfinished(at progress) layout.Attempt {
+	a := g.attempts.unfinished
+	abandoned := at.opened != nil && at.opened.Decoded.Log > a.Log && at.opened.Decoded.Start.Height < a.Height
+	if a.Height <= at.finalHeight || abandoned || int(a.Refused) != len(g.refusedIn(a.Block)) {
 		return layout.Attempt{}
 	}
 	return a
 }
 
 // halted reports whether the node has stopped executing. It runs on the loop.
-func (n *Node) halted() bool { return n.unfinished().Count >= maxAttempts }
+func (g *guard) halted(at progress) bool { return g.unfinished(at).Count >= maxAttempts }
 
 // execute executes a block for the commit machine, and counts the attempt. An error counts like a crash, because the
 // node then stops too. It runs on the loop.
 //
 // A first attempt costs two small writes and no sync. Only the first block after a start is synced, in case the block
 // takes down the whole machine. The last attempt durably names each transaction before it runs.
-func (n *Node) execute(parent *state.State, b *ledger.Block) (*state.Executed, error) {
-	watch := state.Supervision{Refuse: n.refusedIn(b.Hash)}
+func (g *guard) execute(at progress, parent *state.State, b *ledger.Block) (*state.Executed, error) {
+	watch := state.Supervision{Refuse: g.refusedIn(b.Hash)}
 	now := layout.Attempt{Log: b.Header.Log, Height: b.Header.Height, Block: b.Hash, Count: 1, Refused: uint32(len(watch.Refuse))}
-	afterwards := n.unfinished()
+	afterwards := g.unfinished(at)
 	if afterwards.Block == b.Hash {
 		now.Count, afterwards = afterwards.Count+1, layout.Attempt{}
 	}
 	if now.Count > maxAttempts {
-		n.attempts.waiting = b
+		g.attempts.waiting = b
 		return nil, commit.ErrDeferred
 	}
 	last := now.Count == maxAttempts
 	if last {
-		n.cfg.Log.Warn("the node stopped while it executed this block, and tries once more", "height", now.Height)
-		n.lastAttempt.Lock()
-		defer n.lastAttempt.Unlock()
+		g.cfg.Log.Warn("the node stopped while it executed this block, and tries once more", "height", now.Height)
+		g.contractCode.Lock()
+		defer g.contractCode.Unlock()
 		watch.Running = func(id ledger.Hash) error {
 			now.Transaction = id
-			return n.attempts.write(now, true)
+			return g.attempts.write(now, true)
 		}
 	}
-	if err := n.attempts.write(now, last || !n.attempts.synced); err != nil {
+	if err := g.attempts.write(now, last || !g.attempts.synced); err != nil {
 		return nil, err
 	}
-	x, err := state.ExecuteSupervised(parent, b, n.stateFacts(), watch)
+	x, err := state.ExecuteSupervised(parent, b, g.facts.forState(), watch)
 	if err != nil && !errors.Is(err, state.ErrInvalidBlock) {
 		return nil, err
 	}
-	n.attempts.unfinished = afterwards
-	if err := n.attempts.write(afterwards, last); err != nil {
+	g.attempts.unfinished = afterwards
+	if err := g.attempts.write(afterwards, last); err != nil {
 		return nil, err
 	}
 	return x, err
 }
 
-// stateFacts returns the facts with which transactions are checked and blocks are executed.
-func (n *Node) stateFacts() state.Facts {
-	if n.cfg.facts != nil {
-		return n.cfg.facts(n.facts)
-	}
-	return n.facts
-}
-
 // haltReport describes the block at which the node has halted, or returns nil. It runs on the loop.
-func (n *Node) haltReport() *wire.Halt {
-	if !n.halted() {
+func (g *guard) haltReport(at progress) *wire.Halt {
+	if !g.halted(at) {
 		return nil
 	}
-	a := n.unfinished()
-	h := &wire.Halt{Height: a.Height, Block: hex.EncodeToString(a.Block[:]), Refused: wire.HexIDs(n.refusedIn(a.Block))}
+	a := g.unfinished(at)
+	h := &wire.Halt{Height: a.Height, Block: hex.EncodeToString(a.Block[:]), Refused: wire.HexIDs(g.refusedIn(a.Block))}
 	if a.Transaction != (ledger.Hash{}) {
 		h.Transaction = hex.EncodeToString(a.Transaction[:])
 	}
-	if b := n.attempts.waiting; b != nil {
+	if b := g.attempts.waiting; b != nil {
 		for _, tx := range b.Txs {
 			if tx.ID == a.Transaction {
 				h.Signers = wire.HexIDs(tx.Tx.Signers)
@@ -146,9 +162,9 @@ func (n *Node) haltReport() *wire.Halt {
 }
 
 // logHalt logs that the node has started in the halted state.
-func (n *Node) logHalt() {
-	if h := n.haltReport(); h != nil {
-		n.cfg.Log.Error("HALTED: this node crashed twice in one block and does not execute it again", "height", h.Height, "block", h.Block,
+func (g *guard) logHalt(at progress) {
+	if h := g.haltReport(at); h != nil {
+		g.cfg.Log.Error("HALTED: this node crashed twice in one block and does not execute it again", "height", h.Height, "block", h.Block,
 			"transaction", h.Transaction, "then", `see "A block crashes the nodes" in docs/guides/member/operations.md`)
 	}
 }
@@ -175,17 +191,25 @@ func Retry(fsys vfs.FS, dir string) (height uint64, err error) {
 }
 
 // noticeRetry resets the count if Retry has removed the file. It runs on the loop, once per tick.
-func (n *Node) noticeRetry() error {
-	if n.attempts.unfinished.Count < maxAttempts {
+func (g *guard) noticeRetry() error {
+	if g.attempts.unfinished.Count < maxAttempts {
 		return nil
 	}
-	if there, err := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Executing)); there || err != nil {
+	if there, err := durablefs.Exists(g.cfg.FS, path.Join(g.cfg.Dir, layout.Executing)); there || err != nil {
 		return err
 	}
-	n.cfg.Log.Warn("the admin has asked this node to try the block again", "height", n.attempts.unfinished.Height)
-	old := n.attempts.file
-	if err := n.openAttempts(); err != nil {
+	g.cfg.Log.Warn("the admin has asked this node to try the block again", "height", g.attempts.unfinished.Height)
+	old := g.attempts.file
+	if err := g.openAttempts(); err != nil {
 		return err
 	}
 	return old.Close()
+}
+
+// close closes the file of attempts, if it is open.
+func (g *guard) close() error {
+	if g.attempts.file == nil {
+		return nil
+	}
+	return g.attempts.file.Close()
 }

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"path"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
@@ -38,12 +37,12 @@ type handover struct {
 
 // readHandover returns the handover to the member set with the given number, with the cosignatures that are on disk.
 // It ignores a damaged file, which the peers then replace.
-func (n *Node) readHandover(number uint64) (*handover, error) {
-	v, err := n.acquire()
+func (q *postQuantum) readHandover(number uint64) (*handover, error) {
+	v, err := q.store.Acquire()
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
+	defer v.Release()
 	var old, next record.StoredMemberSet
 	var block record.Block
 	read := func(kind record.Kind, key uint64, into any) {
@@ -51,7 +50,7 @@ func (n *Node) readHandover(number uint64) (*handover, error) {
 			return
 		}
 		var found bool
-		if found, err = record.Getter(v.record).Into(kind, state.Uint64Key(key), into); err == nil && !found {
+		if found, err = record.Getter(v.Record).Into(kind, state.Uint64Key(key), into); err == nil && !found {
 			err = ledger.ErrNotFound
 		}
 	}
@@ -64,40 +63,23 @@ func (n *Node) readHandover(number uint64) (*handover, error) {
 	if h.before, err = ledger.ParseMemberSet(old.Document); err != nil {
 		return nil, fmt.Errorf("parsing the previous member set: %w", err)
 	}
-	log, err := n.logOfEpoch(v, block.Epoch)
+	log, err := v.LogOfEpoch(block.Epoch)
 	if err != nil {
 		return nil, err
 	}
-	root, err := tlog.TreeRoot(n.tiles, block.Epoch+1)
+	root, err := tlog.TreeRoot(q.store.Tiles(), block.Epoch+1)
 	if err != nil {
 		return nil, err
 	}
 	h.tally = newTally(tlog.Checkpoint{Origin: h.before.Origin(log), Size: block.Epoch + 1, Root: root}, h.before)
-	stored, _ := n.storedHandover(number)
+	stored, _ := q.storedHandover(number)
 	h.add(stored)
 	return h, nil
 }
 
-// logOfEpoch returns the number of the log in which the block that ends at a log index was ordered.
-func (n *Node) logOfEpoch(v *view, index uint64) (uint64, error) {
-	raw, err := n.entry(v, index)
-	if err != nil {
-		return 0, err
-	}
-	e, err := ledger.ParseEntry(raw)
-	if err != nil || e.Epoch == nil {
-		return 0, errors.Join(fmt.Errorf("%w: a block does not end with an epoch", layout.ErrDamaged), err)
-	}
-	header, err := ledger.ParseHeader(e.Epoch.Header.Header)
-	if err != nil {
-		return 0, fmt.Errorf("parsing the header in an epoch entry: %w", err)
-	}
-	return header.Log, nil
-}
-
 // storedHandover returns the unverified file with the cosignatures on a handover.
-func (n *Node) storedHandover(number uint64) ([]byte, error) {
-	note, err := durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, layout.HandoverOf(number)), tlog.MaxNote)
+func (q *postQuantum) storedHandover(number uint64) ([]byte, error) {
+	note, err := durablefs.Read(q.cfg.FS, path.Join(q.cfg.Dir, layout.HandoverOf(number)), tlog.MaxNote)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ledger.ErrNotFound
 	}
@@ -105,12 +87,12 @@ func (n *Node) storedHandover(number uint64) ([]byte, error) {
 }
 
 // collectHandovers completes the handovers to all member sets until ctx ends.
-func (n *Node) collectHandovers(ctx context.Context) {
+func (q *postQuantum) collectHandovers(ctx context.Context) {
 	var open []uint64 // numbers of the sets whose handovers may still gain cosignatures
 	var due time.Time
 	newest, pause := uint64(1), roundPause
 	for sleep(ctx, roundPause, nil) {
-		for newest < n.members().Number {
+		for newest < q.roster.members().Number {
 			newest++
 			open, due, pause = append(open, newest), time.Time{}, roundPause
 		}
@@ -119,27 +101,27 @@ func (n *Node) collectHandovers(ctx context.Context) {
 		}
 		unproved := 0
 		open = slices.DeleteFunc(open, func(number uint64) bool {
-			proved, complete := n.completeHandover(ctx, number)
+			proved, complete := q.completeHandover(ctx, number)
 			if !proved {
 				unproved++
 			}
 			return complete
 		})
 		due, pause = time.Now().Add(pause), min(pause*5/4, handoverRetry)
-		n.mu.Lock()
-		n.pq.unproved = unproved
-		n.mu.Unlock()
+		q.mu.Lock()
+		q.unproved = unproved
+		q.mu.Unlock()
 	}
 }
 
 // completeHandover adds this member's and the peers' cosignatures to a handover. It is proved once a quorum has
 // cosigned, and complete once all old members that remain have too.
-func (n *Node) completeHandover(ctx context.Context, number uint64) (proved, complete bool) {
-	h, err := n.readHandover(number)
+func (q *postQuantum) completeHandover(ctx context.Context, number uint64) (proved, complete bool) {
+	h, err := q.readHandover(number)
 	if err != nil {
 		return errors.Is(err, ledger.ErrNotFound) || errors.Is(err, ledger.ErrStopping), false // no alarm while catching up
 	}
-	now := n.members()
+	now := q.roster.members()
 	remains := func(member string) bool { // a member that has replaced its key can no longer sign
 		row := now.ByName(member)
 		return row != nil && string(row.Keys[ledger.KeyMLDSA]) == string(h.before.ByName(member).Keys[ledger.KeyMLDSA])
@@ -148,62 +130,48 @@ func (n *Node) completeHandover(ctx context.Context, number uint64) (proved, com
 	if done() {
 		return true, true
 	}
-	had, sign := len(h.signed), slices.Contains(h.missing(), n.cfg.Member)
+	had, sign := len(h.signed), slices.Contains(h.missing(), q.cfg.Member)
 	members := slices.Compact(slices.Sorted(slices.Values(append(now.Names(), h.before.Names()...))))
-	n.gather(ctx, h.tally, members, func(ctx context.Context, member string) ([]byte, error) {
+	q.gather(ctx, h.tally, members, func(ctx context.Context, member string) ([]byte, error) {
 		switch {
-		case member != n.cfg.Member:
-			return n.exchange.do(ctx, http.MethodGet, member, fmt.Sprint(pathHandover, number), nil, tlog.MaxNote)
+		case member != q.cfg.Member:
+			return q.peers.do(ctx, http.MethodGet, member, fmt.Sprint(pathHandover, number), nil, tlog.MaxNote)
 		case sign:
-			return n.cosignMLDSA(h.cp, h.before, h.at)
+			return q.cosignMLDSA(h.cp, h.before, h.at)
 		}
 		return nil, nil
 	})
 	if len(h.signed) > had {
-		name := path.Join(n.cfg.Dir, layout.HandoverOf(number))
-		if err = durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, path.Dir(name)); err == nil {
-			err = durablefs.Replace(n.cfg.FS, name, tlog.FormatNote(h.cp, h.signatures()))
+		name := path.Join(q.cfg.Dir, layout.HandoverOf(number))
+		if err = durablefs.MkdirAll(q.cfg.FS, q.cfg.Dir, path.Dir(name)); err == nil {
+			err = durablefs.Replace(q.cfg.FS, name, tlog.FormatNote(h.cp, h.signatures()))
 		}
 	}
 	if err != nil {
-		n.cfg.Log.Error("cannot store the ML-DSA cosignatures on a change of members", "set", number, "err", err)
+		q.cfg.Log.Error("cannot store the ML-DSA cosignatures on a change of members", "set", number, "err", err)
 		return false, false
 	}
 	return len(h.signed) >= h.policy.Quorum, done()
 }
 
-// peerHandover returns the cosignatures that this node has on a handover.
-func (n *Node) peerHandover(w http.ResponseWriter, r *http.Request) {
-	number, _ := strconv.ParseUint(r.PathValue("number"), 10, 63) // there is no set 0
-	note, err := n.storedHandover(number)
-	if err != nil {
-		refusePeer(w, err)
-		return
-	}
-	_, _ = w.Write(note) // the peer asks again
-}
-
-// Handover returns the receipt of the first epoch that names the member set with the given number. A quorum of the set
-// before has cosigned its checkpoint with ML-DSA. If none has within two seconds, the error has the code
-// reason.HandoverUnproved. It is ledger.ErrNotFound for the first set and for an unknown one.
-func (n *Node) Handover(ctx context.Context, number uint64) ([]byte, error) {
+// handoverReceipt implements Member.Handover.
+func (q *postQuantum) handoverReceipt(ctx context.Context, number uint64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, readerWait)
 	defer cancel()
-	h, err := n.readHandover(number)
+	h, err := q.readHandover(number)
 	for err == nil && len(h.signed) < h.policy.Quorum {
 		if !sleep(ctx, roundPause, nil) {
 			return nil, reason.New(reason.HandoverUnproved, "member set %d lacks the cosignatures of %v", number, h.missing())
 		}
-		h, err = n.readHandover(number)
+		h, err = q.readHandover(number)
 	}
 	if err != nil {
 		return nil, err
 	}
-	v, err := n.acquire()
+	v, err := q.store.Acquire()
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
-	old := &view{head: ledger.Head{Size: h.cp.Size, Note: tlog.FormatNote(h.cp, h.signatures())}, frozen: v.frozen}
-	return n.epoch(old)
+	defer v.Release()
+	return v.Under(ledger.Head{Size: h.cp.Size, Note: tlog.FormatNote(h.cp, h.signatures())}).Epoch()
 }

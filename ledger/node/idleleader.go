@@ -2,15 +2,11 @@ package node
 
 import (
 	"context"
-	"io"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/peer"
-	"github.com/quorate-pki/quorate/ledger/state"
 )
 
 // A leader can stay alive and order nothing. Each member therefore keeps one transaction that it has accepted since the
@@ -109,83 +105,42 @@ func (w *idleWatch) tick(now time.Time, l leadership) (due []overdue) {
 }
 
 // watchLeader starts a round for each overdue transaction that needs one. It runs on the loop, once per tick.
-func (n *Node) watchLeader() {
-	l := leadership{leader: n.leaderView().leader, height: n.machine.Head().Channel().Height,
-		busy: n.machine.Pending() > 0, apart: n.machine.Apart()}
-	for _, x := range n.idle.tick(n.cfg.Now(), l) {
-		n.views.Go(func() { n.pressLeader(l.leader, x) }) // Close waits for this goroutine
+func (w *watchdog) watchLeader(seen observation) {
+	l := leadership{leader: w.ordering.leaderView().leader, height: seen.height,
+		busy: seen.pending > 0, apart: seen.apart}
+	for _, x := range w.idle.tick(w.cfg.Now(), l) {
+		w.tasks.start(func() { w.pressLeader(l.leader, x) })
 	}
 }
 
 // pressLeader checks an overdue transaction again and offers it to the leader. In the last round it deposes the leader.
-func (n *Node) pressLeader(leader string, x overdue) {
-	ctx, cancel := context.WithTimeout(share.WithClient(n.running, x.from), peerPostTimeout)
+func (w *watchdog) pressLeader(leader string, x overdue) {
+	ctx, cancel := context.WithTimeout(share.WithClient(w.tasks.ctx, x.from), peerPostTimeout)
 	defer cancel()
-	if n.checkOverdue(ctx, x.tx) != nil {
-		n.idle.drop(x)
+	if w.intake.checkOverdue(ctx, x.tx) != nil {
+		w.idle.drop(x)
 		return
 	}
-	if x.waited < idleRounds*n.idle.round {
-		n.offerOverdue(ctx, leader, x)
+	if x.waited < idleRounds*w.idle.round {
+		w.offerOverdue(ctx, leader, x)
 		return
 	}
-	if engine := n.raft(); n.idle.drop(x) && engine != nil && n.leaderView().leader == leader && engine.Depose() != "" {
-		n.deposals.Add(1)
-		n.cfg.Log.Warn("the leader orders nothing although a transaction waits; this member will ignore it for a while",
+	if engine := w.ordering.raft(); w.idle.drop(x) && engine != nil && w.ordering.leaderView().leader == leader && engine.Depose() != "" {
+		w.deposals.Add(1)
+		w.cfg.Log.Warn("the leader orders nothing although a transaction waits; this member will ignore it for a while",
 			"leader", leader, "id", x.tx.ID, "from", x.from)
 	}
 }
 
 // offerOverdue sends x to the leader, and to all other members if a client gave it to this one. It ignores errors,
 // because the next round sends x again.
-func (n *Node) offerOverdue(ctx context.Context, leader string, x overdue) {
+func (w *watchdog) offerOverdue(ctx context.Context, leader string, x overdue) {
 	var sends sync.WaitGroup
-	for _, member := range n.others() {
-		if member == leader || x.from == n.cfg.Member {
-			sends.Go(func() { _, _ = n.exchange.post(ctx, member, pathOverdue, x.raw, 1<<10) })
+	for _, member := range w.roster.others() {
+		if member == leader || x.from == w.cfg.Member {
+			sends.Go(func() { _, _ = w.peers.post(ctx, member, pathOverdue, x.raw, 1<<10) })
 		}
 	}
-	n.poolIfLeader(x.raw)
+	w.ordering.poolIfLeader(x.raw)
 	sends.Wait()
-}
-
-// poolIfLeader adds a transaction to the pool if this member leads.
-func (n *Node) poolIfLeader(raw []byte) {
-	if engine := n.raft(); engine != nil {
-		_ = engine.Forwarded(raw) // The next round tries again.
-	}
-}
-
-// checkOverdue returns why a leader need not order tx, or nil. It applies no limit that differs between members.
-func (n *Node) checkOverdue(ctx context.Context, tx *ledger.Parsed) error {
-	return n.onTip(ctx, tx, func(t *tip) error {
-		head := t.headState(ctx)
-		if err := n.checkRunning(t, head); err != nil {
-			return err
-		}
-		if err := refusalOr(state.CheckTransaction(head, tx, n.now(head), n.stateFacts())); err != nil {
-			return err
-		}
-		return n.checkRekeys(tx)
-	})
-}
-
-// peerOverdue receives a transaction that has waited for a round at another member. A leader takes one from each member
-// per tick at most, so a member cannot use this path to evade the rate limits.
-func (n *Node) peerOverdue(w http.ResponseWriter, r *http.Request) {
-	x := overdue{from: peer.Of(r.Context()), waited: n.idle.round}
-	var err error
-	if x.raw, err = io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission)); err == nil {
-		x.tx, err = n.parseInTurn(r.Context(), x.raw)
-	}
-	if err == nil {
-		err = n.checkOverdue(r.Context(), x.tx)
-	}
-	if err != nil {
-		refusePeer(w, err)
-		return
-	}
-	if n.idle.note(x, n.cfg.Now()) {
-		n.poolIfLeader(x.raw)
-	}
 }

@@ -4,15 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"time"
 
 	"filippo.io/mldsa"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -71,7 +68,7 @@ func (t *tally) missing() (out []string) {
 
 // gather asks the members concurrently for notes, and adds them to t. It waits a little longer than for a quorum,
 // so that a slightly slower member does not appear to withhold its cosignature.
-func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error)) {
+func (q *postQuantum) gather(ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error)) {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
 		go func() {
@@ -79,7 +76,7 @@ func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(
 			defer cancel()
 			note, err := ask(ctx, member)
 			if err != nil {
-				n.cfg.Log.Debug("no ML-DSA cosignature", "member", member, "err", err)
+				q.cfg.Log.Debug("no ML-DSA cosignature", "member", member, "err", err)
 			}
 			answers <- note
 		}()
@@ -103,25 +100,10 @@ func (n *Node) gather(ctx context.Context, t *tally, members []string, ask func(
 	}
 }
 
-// peerMLDSA answers a peer's final checkpoint with this member's ML-DSA cosignature on it.
-func (n *Node) peerMLDSA(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), gatherTime)
-	defer cancel()
-	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, tlog.MaxNote))
-	if err == nil {
-		note, err = n.cosignFinal(ctx, peer.Of(ctx), note)
-	}
-	if err != nil {
-		refusePeer(w, err)
-		return
-	}
-	_, _ = w.Write(note) // the peer asks again
-}
-
 // cosignFinal cosigns the checkpoint in note for the member that asks, if it is final here. All final checkpoints are
 // consistent with each other, so the signer memory need not record this.
-func (n *Node) cosignFinal(ctx context.Context, member string, note []byte) ([]byte, error) {
-	leave, err := n.pq.signing.Take(member)
+func (q *postQuantum) cosignFinal(ctx context.Context, member string, note []byte) ([]byte, error) {
+	leave, err := q.signing.Take(member)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ledger.ErrBusy, err)
 	}
@@ -130,21 +112,21 @@ func (n *Node) cosignFinal(ctx context.Context, member string, note []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	set, at, err := n.checkFinal(ctx, cp, note)
+	set, at, err := q.checkFinal(ctx, cp, note)
 	if err != nil {
 		return nil, err
 	}
-	return n.cosignMLDSA(cp, set, at)
+	return q.cosignMLDSA(cp, set, at)
 }
 
 // cosignMLDSA returns a note with this member's cosignature, by its ML-DSA key in set. at is in seconds since 1970.
-func (n *Node) cosignMLDSA(cp tlog.Checkpoint, set *ledger.MemberSet, at uint64) ([]byte, error) {
-	row := set.ByName(n.cfg.Member)
+func (q *postQuantum) cosignMLDSA(cp tlog.Checkpoint, set *ledger.MemberSet, at uint64) ([]byte, error) {
+	row := set.ByName(q.cfg.Member)
 	if row == nil {
 		return nil, fmt.Errorf("this member is not in member set %d", set.Number)
 	}
 	want, _ := set.PostQuantumKey(row)
-	for _, key := range n.cfg.MLDSAKeys {
+	for _, key := range q.cfg.MLDSAKeys {
 		if key == nil {
 			continue
 		}
@@ -156,5 +138,5 @@ func (n *Node) cosignMLDSA(cp tlog.Checkpoint, set *ledger.MemberSet, at uint64)
 			return tlog.FormatNote(cp, []tlog.Signature{s}), nil
 		}
 	}
-	return nil, fmt.Errorf("%w: the mldsa key of %s in member set %d", ErrKeys, n.cfg.Member, set.Number)
+	return nil, fmt.Errorf("%w: the mldsa key of %s in member set %d", ErrKeys, q.cfg.Member, set.Number)
 }

@@ -1,391 +1,229 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"path"
-	"slices"
+	"runtime"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
-	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
-	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/node/pending"
+	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/state"
-	"github.com/quorate-pki/quorate/ledger/tilestore"
-	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// Init creates a node's directory with the genesis state. It fails if the directory is not empty. A crash during Init
-// leaves a directory that Open rejects, so callers should initialise a temporary directory and rename it.
-func Init(cfg Config) error {
-	if err := durablefs.MkdirAll(cfg.FS, path.Dir(cfg.Dir), cfg.Dir); err != nil {
-		return err
-	}
-	names, err := cfg.FS.List(cfg.Dir)
-	if err != nil || len(names) > 0 {
-		return fmt.Errorf("initialising %s: the directory is not empty (%v)", cfg.Dir, err)
-	}
-	x, err := executeGenesis(cfg.Genesis)
-	if err != nil {
-		return fmt.Errorf("initialising a node: %w", err)
-	}
-	if cfg.Rejoin {
-		// Write the marker first, so that no crash can leave a directory that looks like a new member's.
-		if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
-			return err
+// Open starts a member on an initialised directory (step 11 of the commit path).
+func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("opening the node in %s: %w", cfg.Dir, err)
 		}
-		orderer := path.Join(cfg.Dir, layout.Orderer)
-		if err := durablefs.MkdirAll(cfg.FS, cfg.Dir, orderer); err != nil {
-			return err
-		}
-		if err := durablefs.Replace(cfg.FS, path.Join(orderer, layout.Rejoin), nil); err != nil {
-			return err
-		}
+	}()
+	if err := cfg.check(); err != nil {
+		return nil, err
 	}
-	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Genesis), cfg.Genesis); err != nil {
-		return err
+	if cfg.Network == nil {
+		return nil, errors.New("a member requires a peer network")
 	}
-	t, err := tilestore.Open(cfg.FS, cfg.Dir, path.Join(cfg.Dir, layout.Log(0)), 0)
+	cfg = applyBuildTags(cfg)
+	cfg.Resign = cmp.Or(cfg.Resign, 30*time.Second)
+	cfg.Tick = cmp.Or(cfg.Tick, time.Second)
+	cfg.Withheld = cmp.Or(cfg.Withheld, 10*time.Second)
+	store, st, f, err := openDirectory(&cfg)
 	if err != nil {
-		return fmt.Errorf("creating the tiles: %w", err)
+		return nil, err
 	}
-	if err := errors.Join(t.Append(x.Entries), t.Close()); err != nil {
-		return err
-	}
-	s, err := openStore(cfg.FS, cfg.Dir, cfg.Log)
+	plan, err := readContinued(&cfg)
 	if err != nil {
-		return err
+		return nil, errors.Join(err, store.Close())
 	}
-	f := &layout.Final{Version: layout.FinalVersion, Size: x.State.Size(), Root: x.State.Root(), Header: x.State.Channel().Header, Checkpoint: []byte{}}
-	return errors.Join(s.commit([]*commit.Pending{{Executed: x}}, f), s.db.Close())
+	m := newMember(&cfg, store, plan)
+	var giveUp context.CancelFunc
+	m.keyring.patience, giveUp = context.WithCancel(m.following.ctx)
+	defer context.AfterFunc(ctx, giveUp)()
+	begun, err := m.load(ctx, st, f)
+	if err == nil {
+		err = m.start(ctx, begun)
+	}
+	if err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
+	return m, nil
 }
 
-func executeGenesis(raw []byte) (*state.Executed, error) {
-	b, err := ledger.ParseBlock(raw)
-	if err != nil {
-		return nil, fmt.Errorf("genesis: %w", err)
-	}
-	x, err := state.Execute(state.Empty(emptyStore{}), b, state.Direct{})
-	if err != nil {
-		return nil, fmt.Errorf("genesis: %w", err)
-	}
-	return x, nil
+// newMember connects the parts of a member, and starts none. Each part refers only to those that are made before it.
+func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
+	loop, tasks, tips := newLoop(), newTasks(), new(tips)
+	facts, parsed, pause := newFactCache(cfg.Engines), new(parseCache), new(callPause)
+	facts.wrap = cfg.facts
+	idle := &idleWatch{self: cfg.Member, round: cfg.Withheld / roundsPerWithheld}
+	contracts := newContracts(cfg, store, facts, 0)
+	revocations := pending.New(pending.Config{FS: cfg.FS, Dir: cfg.Dir, Store: store, Facts: facts.forState(),
+		Withheld: cfg.Withheld, Now: cfg.Now, Log: cfg.Log})
+	waiters := &waiters{cfg: cfg, of: map[ledger.Hash]waiting{}}
+	failure := newFailure(waiters)
+	roster := &roster{cfg: cfg}
+	keyring := &keyring{cfg: cfg, roster: roster}
+
+	peers := &peers{cfg: cfg, store: store, continued: continued, tasks: tasks, failure: failure, roster: roster,
+		http:            cfg.wrapClient(cfg.Network.Client()),
+		unauthenticated: cfg.wrapClient(cfg.Network.UnauthenticatedClient())}
+	exchange := &exchange{cfg: cfg, tasks: tasks, roster: roster, peers: peers, boxes: map[string]*outbox{},
+		lastSeen: map[string]time.Time{}}
+	evidence := &evidence{cfg: cfg, store: store, loop: loop, tasks: tasks, roster: roster, peers: peers,
+		accused: map[string]bool{}, completed: map[string]bool{}, warned: map[string]time.Time{}}
+	ordering := &ordering{cfg: cfg, failure: failure, roster: roster, peers: peers, evidence: evidence,
+		logChanged: make(chan struct{}, 1)}
+	guard := &guard{cfg: cfg, tasks: tasks, facts: facts, failure: failure, roster: roster, peers: peers,
+		ordering: ordering, contractCode: &contracts.running}
+	postQuantum := &postQuantum{cfg: cfg, store: store, roster: roster, peers: peers,
+		signing: share.NewSlots(inboundPerPeer*2*ledger.MaxMembers, inboundPerPeer)}
+
+	driver := &driver{cfg: cfg, store: store, continued: continued, loop: loop, tips: tips, facts: facts,
+		pause: pause, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
+		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
+		ticked: make(chan struct{}, 1), missing: make(chan commit.FetchBlock), upgrade: upgradeWatch{log: cfg.Log}}
+
+	catchUp := &catchUp{cfg: cfg, loop: loop, tasks: tasks, failure: failure, roster: roster, peers: peers,
+		exchange: exchange, driver: driver}
+	intake := &intake{cfg: cfg, store: store, loop: loop, tasks: tasks, tips: tips, facts: facts, parsed: parsed,
+		pause: pause, idle: idle, revocations: revocations, waiters: waiters, failure: failure, peers: peers,
+		ordering: ordering, driver: driver, turns: newCheckTurns(), limiter: newLimiter()}
+	watchdog := &watchdog{cfg: cfg, tasks: tasks, tips: tips, idle: idle, revocations: revocations, roster: roster,
+		peers: peers, ordering: ordering, intake: intake}
+	app := app{cfg: cfg, loop: loop, facts: facts, parsed: parsed, pause: pause, waiters: waiters, roster: roster,
+		peers: peers, keyring: keyring, evidence: evidence, ordering: ordering, driver: driver, catchUp: catchUp,
+		warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, idle: idle, roster: roster, peers: peers,
+		exchange: exchange, evidence: evidence, ordering: ordering, postQuantum: postQuantum, driver: driver,
+		intake: intake, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
+	return &Member{cfg: cfg, store: store, continued: continued, loop: loop, tasks: tasks, tips: tips,
+		parsed: parsed, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
+		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
+		postQuantum: postQuantum, driver: driver, catchUp: catchUp, intake: intake, watchdog: watchdog,
+		Reader: store.Reader, contracts: contracts, app: app, server: cfg.Network.ServeHTTP(peerAPI.handler()),
+		following: newTasks(), started: cfg.Now()}
 }
 
-// emptyStore is the state store before genesis.
-type emptyStore struct{}
-
-// Get implements state.Store.
-func (emptyStore) Get([]byte) ([]byte, error) { return nil, nil }
-
-// openDirectory locks the directory and opens the index, the tiles and the state in it.
-func (n *Node) openDirectory() (*state.State, *layout.Final, error) {
-	x, err := executeGenesis(n.cfg.Genesis)
+// load reads everything that restricts what the member may sign or serve, and then creates the commit machine. It
+// returns the blocks that the open log starts with.
+func (m *Member) load(ctx context.Context, st *state.State, f *layout.Final) (begun []*ledger.Block, err error) {
+	if err := m.loadMembers(st); err != nil {
+		return nil, err
+	}
+	if m.driver.opened, begun, err = m.driver.readOpened(); err != nil {
+		return nil, err
+	}
+	if err := m.driver.openSigner(st, f); err != nil {
+		return nil, err
+	}
+	diverged, err := m.driver.divergence(st, f)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	if ok, err := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Genesis)); err != nil || !ok {
-		return nil, nil, errors.Join(ErrNotInitialised, err)
+	if err := errors.Join(m.guard.openAttempts(), m.guard.loadStatements()); err != nil {
+		return nil, err
 	}
-	if n.lock, err = n.cfg.FS.Lock(path.Join(n.cfg.Dir, layout.Lock)); err != nil {
-		return nil, nil, fmt.Errorf("another process is using the directory: %w", err)
+	if err := m.evidence.load(); err != nil {
+		return nil, err
 	}
-	if n.store, err = openStore(n.cfg.FS, n.cfg.Dir, n.cfg.Log); err != nil {
-		return nil, nil, err
+	if err := m.revocations.Load(ctx, st); err != nil {
+		return nil, err
 	}
-	f, err := n.store.final()
-	if err != nil {
-		return nil, nil, err
-	}
-	if f == nil {
-		return nil, nil, ErrNotInitialised
-	}
-	st, err := n.openState(x.State.Channel().Channel, f)
-	return st, f, err
+	return begun, m.driver.openFirstMachine(ctx, st, f, diverged)
 }
 
-// open loads the directory and starts the loop. The order matters: everything that restricts what the node may sign or
-// serve is loaded before the loop starts, and the node signs only after a quorum has reported its last cosignature.
-func (n *Node) open(ctx context.Context) error {
-	if n.cfg.Replica != nil {
-		return n.openReplica()
-	}
-	if n.cfg.Network == nil {
-		return errors.New("a member requires a peer network")
-	}
-	st, f, err := n.openDirectory()
+// loadMembers gives the stored member sets to the roster, the network and the exchange.
+func (m *Member) loadMembers(st *state.State) error {
+	current, err := membershipOf(st, st)
 	if err != nil {
 		return err
 	}
-	n.exchange = newExchange(n)
-	var begun []*ledger.Block
-	if n.opened, begun, err = n.readOpened(); err != nil {
-		return err
+	current.newest = current.set
+	m.roster.sets.Store(current)
+	if current.removed(m.cfg.Member) {
+		return fmt.Errorf("%w by member set %d or before", ErrRemoved, current.set.Number)
 	}
-	if err := n.openSigner(st, f); err != nil {
-		return err
-	}
-	diverged, err := n.divergence(st, f)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(n.openAttempts(), n.loadStatements(), n.readContinued()); err != nil {
-		return err
-	}
-	if err := n.readEvidence(); err != nil {
-		return err
-	}
-	if err := n.loadRevocations(ctx, st); err != nil {
-		return err
-	}
-	// A recovering member may have only the keys of a later member set, and may start before that set can be confirmed.
-	for n.rejoins && n.discoverMemberSets(ctx) && n.haveKeys() != nil {
-		if !sleep(ctx, catchUpPause, nil) {
-			return ctx.Err()
+	if err := m.cfg.Network.Follow(current.set, current.before); err != nil {
+		// A recovering member may have destroyed its keys for the first member set. It discovers its current set later.
+		if rejoins, err2 := durablefs.Exists(m.cfg.FS, path.Join(m.cfg.Dir, layout.Rejoin)); err2 != nil || !rejoins {
+			return fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, err2))
 		}
 	}
-	if err := n.haveKeys(); err != nil {
-		return err
-	}
-	remembered := n.signer.Last()
-	memory := remembered
-	if n.rejoins && diverged == nil {
-		if memory, err = n.recoverMemory(ctx); err != nil {
+	m.exchange.follow(current.set)
+	return nil
+}
+
+// start starts the goroutines. The member signs only after a quorum has reported its last cosignature. If too few peers
+// answer at once, start returns and the member keeps asking.
+func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
+	// A recovering member has already asked, and a diverged one never signs.
+	known, enough := m.driver.newRecall(), m.driver.rejoins || m.driver.diverged.Load()
+	m.loop.start(m.cfg.Tick, loopHooks{tick: m.onTick, after: m.driver.updateTip, idle: m.driver.flushCheckpoint})
+	m.startPeers() // Members that start together must be able to answer each other.
+	if !enough {
+		if enough, err = known.ask(ctx); err != nil {
 			return err
 		}
-		// The node may have crashed after its first signature but before it removed the marker. No peer has seen that
-		// signature.
-		if remembered != nil && (memory == nil || newerThan(remembered, memory)) {
-			memory = remembered
-		}
-	}
-	if err := n.openMachine(st, f, memory); err != nil {
-		return err
-	}
-	if diverged != nil {
-		n.machine.Diverge(diverged)
-	}
-	n.diverged.Store(n.machine.Divergence() != nil)
-	n.logHalt()
-	n.looping = true
-	go n.loop()
-	n.startPeers()
-	// The node already serves peers, so members that start together can answer each other. It has signed nothing yet.
-	known := &rollbackCheck{n: n, own: remembered, heard: map[string]bool{}}
-	enough, err := known.ask(ctx)
-	if err != nil {
-		return err
 	}
 	if enough {
-		if err := n.startSigning(ctx, begun); err != nil {
+		if err := m.startSigning(ctx, begun); err != nil {
 			return err
 		}
 	}
-	n.follows.Go(func() {
+	following := m.following.ctx
+	m.following.start(func() {
 		if !enough { // the node answers readers while it waits
-			err := known.wait(n.following)
+			err := known.wait(following)
 			if err == nil {
-				err = n.startSigning(n.following, begun)
+				err = m.startSigning(following, begun)
 			}
-			if err != nil && n.following.Err() == nil {
-				n.cfg.Log.Error("the node has failed and is stopping", "err", n.fail(err))
+			if err != nil && following.Err() == nil {
+				m.cfg.Log.Error("the node has failed and is stopping", "err", m.failure.fail(err))
 			}
 		}
-		n.followLog(n.following)
+		m.followLog(following)
 	})
-	if len(n.cfg.MLDSAKeys) > 0 {
-		n.follows.Go(func() { n.collectPostQuantum(n.following) })
-		n.follows.Go(func() { n.collectHandovers(n.following) })
+	if len(m.cfg.MLDSAKeys) > 0 {
+		m.following.start(func() { m.postQuantum.collect(following) })
+		m.following.start(func() { m.postQuantum.collectHandovers(following) })
 	}
 	return nil
 }
 
-// startSigning lets the node sign, catches up and starts the orderer. The blocks in begun are those that the open log
-// starts with.
-func (n *Node) startSigning(ctx context.Context, begun []*ledger.Block) error {
-	err := n.run(ctx, func() error {
-		n.maySign, n.minSignSize = true, max(n.minSignSize, n.heads.size())
-		n.cfg.Log.Info("this member has started signing", "least", n.minSignSize)
-		n.machine.SignFrom(n.minSignSize)
-		n.stopRenewalIfWithheld(n.cfg.Now()) // a restart must not renew a cosignature while a revocation is withheld
-		for _, b := range begun {            // these precede all blocks from the orderer
-			if err := n.step(commit.Deliver{Block: b}); err != nil {
-				return err
-			}
-		}
-		return n.step(n.tick())
-	})
-	if err != nil {
-		return err
+// startPeers starts sending to the other members and serving them.
+func (m *Member) startPeers() {
+	m.exchange.start(m.driver.receive)
+	m.tasks.start(func() { m.catchUp.fetchMissingBlocks(m.tasks.ctx) })
+	requests := m.cfg.Network.Streams(peer.Exchange)
+	m.tasks.start(func() { _ = m.server.Serve(requests) })
+	if m.cfg.Listen == nil {
+		return
 	}
-	n.catchUpOnce(ctx)
-	if err := n.failed(); err != nil {
-		return err
-	}
-	n.exchange.wg.Go(func() { n.awaitAdmission(n.running) })
-	return n.order(ctx)
-}
-
-// openState truncates the tiles to the size in the index and loads the state.
-func (n *Node) openState(channel ledger.Hash, f *layout.Final) (*state.State, error) {
-	var err error
-	if n.tiles, err = tilestore.Open(n.cfg.FS, n.cfg.Dir, path.Join(n.cfg.Dir, layout.Log(0)), f.Size); err != nil {
-		return nil, fmt.Errorf("opening the tiles at size %d: %w", f.Size, err)
-	}
-	if n.tiles.Root() != f.Root {
-		return nil, fmt.Errorf("%w: the tiles and the index have different roots at size %d", layout.ErrDamaged, f.Size)
-	}
-	st, err := state.LoadWithoutFilter(n.store, n.tiles.Frontier())
-	if err != nil {
-		return nil, fmt.Errorf("loading the state from the index: %w", err)
-	}
-	n.views.Go(func() { // The index stays open until this ends.
-		if err := st.LoadFilter(n.running, n.store); err != nil && n.running.Err() == nil {
-			n.cfg.Log.Error("cannot read the index into its filter; publishing stays slower until a restart", "err", err)
+	m.tasks.start(func() {
+		if err := m.cfg.Network.Serve(m.cfg.Listen); err != nil {
+			_ = m.failure.fail(fmt.Errorf("listening for peers: %w", err))
 		}
 	})
-	if st.Channel().Channel != channel {
-		return nil, errors.New("the directory and the genesis block belong to different channels")
-	}
-	current, err := membershipOf(st, st)
-	if err != nil {
-		return nil, err
-	}
-	current.newest = current.set
-	n.membership.Store(current)
-	n.finalIndex = f.Index
-	switch gone, err := n.removed(st); {
-	case err != nil:
-		return nil, err
-	case gone && n.cfg.Network != nil:
-		return nil, fmt.Errorf("%w by member set %d or before", ErrRemoved, current.set.Number)
-	case n.cfg.Network == nil:
-		return st, nil
-	}
-	if err := n.cfg.Network.Follow(current.set, current.before); err != nil {
-		// A recovering member may have destroyed its keys for the first member set. It discovers its current set later.
-		if rejoins, err2 := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); err2 != nil || !rejoins {
-			return nil, fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, err2))
-		}
-	}
-	return st, nil
 }
 
-// openSigner opens the signer memory, the file that records what this member has signed.
-func (n *Node) openSigner(st *state.State, f *layout.Final) error {
-	ch := st.Channel()
-	var err error
-	if n.rejoins, err = durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, layout.Rejoin)); err != nil {
+// startSigning lets the member sign, catches up and starts the orderer.
+func (m *Member) startSigning(ctx context.Context, begun []*ledger.Block) error {
+	if err := m.driver.startSigning(ctx, begun); err != nil {
 		return err
 	}
-	// The signer memory may be absent in three cases. Before the first checkpoint, no signature has left the node. A
-	// recovering member learns from its peers what it signed. A node that is not yet a member has signed nothing.
-	n.signer, err = cosign.Open(cosign.Config{FS: n.cfg.FS, Path: path.Join(n.cfg.Dir, layout.Signer), Keys: n.keysFor(ledger.KeyCosigning),
-		Name: n.members().CosignerName(n.cfg.Member), Origin: n.members().Origin, Channel: ch.Channel, Block: n.keysFor(ledger.KeyBlock), Inception: len(f.Checkpoint) == 0 || n.rejoins || n.members().ByName(n.cfg.Member) == nil})
-	return err
-}
-
-// replaced reports whether blocks of a later log cover the size that this member signed in m. That happens when a log
-// is sealed before m has a quorum and the next log starts below m. The signature then no longer binds the member.
-func (n *Node) replaced(m commit.Signed, st *state.State) (bool, error) {
-	if m.Log >= st.Channel().Log {
-		return false, nil
-	}
-	for r, err := range n.store.Records(record.KindOpening, nil) {
-		var o record.Opening
-		if err != nil {
-			return false, err
-		}
-		if err := ledger.Decode(r.Value, &o); err != nil {
-			return false, fmt.Errorf("decoding the record of an opening: %w", err)
-		}
-		if log := binary.BigEndian.Uint64(r.Key); log > m.Log {
-			return m.Size > o.LogIndex, nil // the records are sorted by log number
-		}
-	}
-	return false, nil
-}
-
-// openMachine replaces the commit machine with one that starts at st, at startup and after each part of a catch-up.
-// Readers see st only if the stored checkpoint is for exactly that state.
-func (n *Node) openMachine(st *state.State, f *layout.Final, memory *commit.Signed) error {
-	var cosigners []tlog.Signature
-	finalLog := uint64(0)
-	reached := false // whether the state is at the checkpoint; false before the first one and while catching up
-	if len(f.Checkpoint) > 0 {
-		cp, sigs, err := tlog.ParseNote(f.Checkpoint)
-		if err != nil {
-			return fmt.Errorf("the stored checkpoint: %w", err)
-		}
-		if reached = cp.Size == f.Size; reached { // otherwise the member set that cosigned it may not be known yet
-			if _, err := verified(f.Checkpoint, st); err != nil {
-				return fmt.Errorf("the stored checkpoint: %w", err)
-			}
-		}
-		if cp.Size < f.Size || reached && cp.Root != f.Root {
-			return errors.New("the stored checkpoint does not match the stored log")
-		}
-		if reached {
-			cosigners = slices.DeleteFunc(sigs, func(s tlog.Signature) bool { return s.Name == cp.Origin }) // drop the log's signature
-			finalLog, _ = n.members().LogOf(cp.Origin)
-		}
-	}
-	// The peers' newest cosignatures carry over, because a peer that recovers may ask for its own.
-	var seen commit.Traces
-	if n.machine != nil {
-		seen = n.machine.Traces()
-	}
-	log := max(finalLog, st.Channel().Log)
-	if o := n.opened; o != nil && o.Decoded.Log < log {
-		n.opened = nil // a newer opening is already in the log
-	} else if o != nil {
-		log = o.Decoded.Log
-	}
-	millis := func(d time.Duration) ledger.Millis { return ledger.Millis(d.Milliseconds()) }
-	machine, err := commit.New(commit.Config{FinalLog: finalLog, Opened: n.opened, Promises: n.promises(st, log), BlockKeys: n.signer.BlockKeys(),
-		ContestedAfter: millis(n.cfg.ContestedAfter), StuckAfter: millis(n.cfg.StuckAfter), OpenAfter: millis(n.cfg.OpenAfter),
-		Final: st, Cosigners: cosigners, Keys: n.signer.VKeys(),
-		Self: n.members().CosignerName(n.cfg.Member), Memory: memory, RenewInterval: millis(n.cfg.Resign),
-		Execute: n.execute, MinSize: n.minSignSize, Seen: seen})
-	if err != nil {
+	m.catchUp.once(ctx)
+	if err := m.failure.cause(); err != nil {
 		return err
 	}
-	n.machine = machine
-	n.exchange.setWant(nil) // a new machine has not asked to seal anything
-	n.storeCosignTimes()
-	if err := n.refreshMembership(); err != nil {
-		return err
-	}
-	n.setFinal(st)
-	n.updateTip()
-	n.signalLogChange() // the open log may have changed
-	if !reached {
-		return nil // the node publishes once a quorum has cosigned
-	}
-	return n.publish(f.Checkpoint, st)
-}
-
-// promises returns the votes and seals that bind this member.
-//
-// A recovering member does not know what it voted for. In the open log it therefore abstains up to the highest vote
-// that its peers have seen, which the result represents as a vote for no header. It may still contradict a vote that
-// only a dishonest leader saw. As with cosignatures, this is only a mitigation: a member without its signer memory
-// counts as one of the f faulty members.
-func (n *Node) promises(st *state.State, log uint64) *commit.Promises {
-	p := n.signer.Promises()
-	if p != nil || !n.rejoins {
-		return p
-	}
-	p = &commit.Promises{Sealed: log, Log: log}
-	// Cap the height, so that a lying peer cannot stop this member from voting for long. No honest member votes further
-	// ahead.
-	if to := min(n.votedTo, st.Channel().Height+2*ledger.MaxPending); to > st.Channel().Height {
-		p.Votes = []commit.Voted{{Height: to}}
-	}
-	return p
+	m.tasks.start(func() { m.catchUp.awaitAdmission(m.tasks.ctx) })
+	return m.order(ctx)
 }

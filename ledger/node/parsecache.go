@@ -6,6 +6,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // parseCache keeps the most recently parsed blocks and transactions. A block is parsed for validation and again for
@@ -73,4 +75,45 @@ func (r *recent[T]) parse(raw []byte, by func([]byte) (*T, error)) (*T, error) {
 	r.kept[r.next].raw, r.kept[r.next].out = raw, out
 	r.next = (r.next + 1) % keptParsed
 	return out, nil
+}
+
+// classify returns a transaction's submitter, identified by its first key, and its lane in the pool. Revocations go to
+// the urgent lane. The node has parsed every accepted transaction before, so parsing cannot fail for one.
+func (p *parseCache) classify(raw []byte) (string, order.Lane) {
+	tx, err := p.submission(raw)
+	if err != nil {
+		return "", order.Normal
+	}
+	lane := order.Normal
+	if urgent(tx) {
+		lane = order.Urgent
+	}
+	return string(tx.Tx.Signers[0][:]), lane
+}
+
+// work returns the work that a transaction declares.
+func (p *parseCache) work(raw []byte) uint64 {
+	tx, err := p.submission(raw)
+	if err != nil {
+		return 0
+	}
+	return tx.Tx.TotalWork()
+}
+
+// weight returns a transaction's signature weight.
+func (p *parseCache) weight(raw []byte) uint64 {
+	tx, err := p.submission(raw)
+	if err != nil {
+		return 0
+	}
+	return tx.Weight()
+}
+
+// checkCalls rejects a transaction with a work limit that would enter the urgent lane, where it would delay
+// revocations.
+func checkCalls(tx *ledger.Parsed) error {
+	if tx.Tx.Work > 0 && (ledger.Revokes(tx) || urgent(tx)) {
+		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke or only change statuses; send those separately")
+	}
+	return nil
 }

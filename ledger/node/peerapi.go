@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -10,33 +12,52 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// peerHandler returns the HTTP API that members offer each other. The client is an authenticated member but is not
+// peerAPI answers the requests of the other members.
+type peerAPI struct {
+	cfg         *Config
+	store       *final.Store
+	loop        *loop
+	idle        *idleWatch
+	roster      *roster
+	peers       *peers
+	exchange    *exchange
+	evidence    *evidence
+	ordering    *ordering
+	postQuantum *postQuantum
+	driver      *driver
+	intake      *intake
+
+	inbound *share.Slots // concurrency slots for bundles
+}
+
+// handler returns the HTTP API that members offer each other. The client is an authenticated member but is not
 // trusted: transactions are checked like a user's, and the commit machine verifies cosignatures.
-func (n *Node) peerHandler() http.Handler {
+func (api *peerAPI) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+pathCosign, n.peerCosignatures)
-	mux.HandleFunc("POST "+pathSubmit, n.peerTransaction)
-	mux.HandleFunc("POST "+pathRevocation, n.peerRevocation)
-	mux.HandleFunc("POST "+pathOverdue, n.peerOverdue)
-	mux.HandleFunc("POST "+pathEvidence, n.peerEvidence)
-	mux.HandleFunc("GET "+pathTrace, n.peerLastCosignature)
-	mux.HandleFunc("GET "+pathVoted, n.peerVoted)
-	mux.HandleFunc("GET "+pathHead, n.forMembers(n.peerCheckpoint))
-	mux.HandleFunc("GET "+pathTile, n.forMembers(n.peerTile))
-	mux.HandleFunc("POST "+pathMLDSA, n.forMembers(n.peerMLDSA))
-	mux.HandleFunc("GET "+pathHandover+"{number}", n.peerHandover)
-	mux.HandleFunc("GET "+pathMembers, n.peerMembers)
-	mux.HandleFunc("GET "+pathPosition+"{log}/{index}", n.peerPosition)
-	mux.HandleFunc("GET "+pathBlock+"{hash}", n.forMembers(n.peerBlock))
+	mux.HandleFunc("POST "+pathCosign, api.serveCosignatures)
+	mux.HandleFunc("POST "+pathSubmit, api.serveTransaction)
+	mux.HandleFunc("POST "+pathRevocation, api.serveRevocation)
+	mux.HandleFunc("POST "+pathOverdue, api.serveOverdue)
+	mux.HandleFunc("POST "+pathEvidence, api.serveEvidence)
+	mux.HandleFunc("GET "+pathTrace, api.serveLastCosignature)
+	mux.HandleFunc("GET "+pathVoted, api.serveVoted)
+	mux.HandleFunc("GET "+pathHead, api.forMembers(api.serveCheckpoint))
+	mux.HandleFunc("GET "+pathTile, api.forMembers(api.serveTile))
+	mux.HandleFunc("POST "+pathMLDSA, api.forMembers(api.serveMLDSA))
+	mux.HandleFunc("GET "+pathHandover+"{number}", api.serveHandover)
+	mux.HandleFunc("GET "+pathMembers, api.serveMembers)
+	mux.HandleFunc("GET "+pathPosition+"{log}/{index}", api.servePosition)
+	mux.HandleFunc("GET "+pathBlock+"{hash}", api.forMembers(api.serveBlock))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", n.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
-		n.exchange.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
+		w.Header().Set("Date", api.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
+		api.peers.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
 		w.Header().Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
 		mux.ServeHTTP(w, r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context()))))
 	})
@@ -44,9 +65,9 @@ func (n *Node) peerHandler() http.Handler {
 
 // forMembers wraps h to deny the log to a removed member. That member can still connect until the next membership
 // change, so that it can learn of its removal.
-func (n *Node) forMembers(h http.HandlerFunc) http.HandlerFunc {
+func (api *peerAPI) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if s := n.membership.Load(); s.left(peer.Of(r.Context())) {
+		if s := api.roster.sets.Load(); s.left(peer.Of(r.Context())) {
 			refusePeer(w, reason.New(reason.NotAMember, "%q left with member set %d", peer.Of(r.Context()), s.set.Number))
 			return
 		}
@@ -54,10 +75,10 @@ func (n *Node) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// peerCosignatures receives a bundle from a peer. A bundle has up to a hundred signatures, which are verified on the
+// serveCosignatures receives a bundle from a peer. A bundle has up to a hundred signatures, which are verified on the
 // loop, so each peer gets only a few concurrency slots.
-func (n *Node) peerCosignatures(w http.ResponseWriter, r *http.Request) {
-	leave, err := n.exchange.inbound.Take(peer.Of(r.Context()))
+func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
+	leave, err := api.inbound.Take(peer.Of(r.Context()))
 	if err != nil {
 		refusePeer(w, fmt.Errorf("%w: %w", ledger.ErrBusy, err))
 		return
@@ -66,58 +87,51 @@ func (n *Node) peerCosignatures(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMessage))
 	asks := false
 	if err == nil {
-		asks, err = n.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
+		asks, err = api.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
 	}
 	if err != nil {
 		refusePeer(w, err)
 		return
 	}
-	var answer bundle
-	n.exchange.mu.Lock()
-	if n.exchange.own != nil && asks {
-		answer.Notes = append(answer.Notes, n.exchange.own)
-	}
-	answer.Want = n.exchange.want
-	n.exchange.mu.Unlock()
-	_, _ = w.Write(answer.encode()) // the peer retries after an error
+	_, _ = w.Write(api.exchange.response(asks).encode()) // the peer retries after an error
 }
 
-// peerTransaction receives a transaction that a member forwards to this node as the leader.
-func (n *Node) peerTransaction(w http.ResponseWriter, r *http.Request) {
-	n.peerSubmission(w, r, func(_ *ledger.Parsed, raw []byte) error {
-		if engine := n.raft(); engine != nil {
+// serveTransaction receives a transaction that a member forwards to this node as the leader.
+func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
+	api.serveSubmission(w, r, func(_ *ledger.Parsed, raw []byte) error {
+		if engine := api.ordering.raft(); engine != nil {
 			return engine.Forwarded(raw)
 		}
 		return order.ErrBusy
 	})
 }
 
-// peerRevocation receives another member's pending revocation. It becomes pending here too, and this node starts
+// serveRevocation receives another member's pending revocation. It becomes pending here too, and this node starts
 // submitting it to the orderer.
-func (n *Node) peerRevocation(w http.ResponseWriter, r *http.Request) {
-	n.peerSubmission(w, r, func(tx *ledger.Parsed, raw []byte) error {
+func (api *peerAPI) serveRevocation(w http.ResponseWriter, r *http.Request) {
+	api.serveSubmission(w, r, func(tx *ledger.Parsed, raw []byte) error {
 		// Submit rejects these too: they wait in the normal lane, so the leader would seem to withhold them.
 		if !urgent(tx) {
 			return reason.New(reason.TooLarge, "a transaction that mixes a revocation with too many other operations")
 		}
-		x, err := n.addRevocation(r.Context(), tx, raw)
+		x, err := api.intake.addRevocation(r.Context(), tx, raw)
 		if err != nil || x == nil {
 			return err
 		}
-		return n.persistRevocation(r.Context(), x)
+		return api.intake.persistRevocation(r.Context(), x)
 	})
 }
 
-// peerSubmission reads a transaction, checks it as if a user had sent it, and passes it to then.
-func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error) {
+// serveSubmission reads a transaction, checks it as if a user had sent it, and passes it to then.
+func (api *peerAPI) serveSubmission(w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission))
 	if err != nil {
 		refusePeer(w, err)
 		return
 	}
-	tx, err := n.parseInTurn(r.Context(), raw)
+	tx, err := api.intake.parseInTurn(r.Context(), raw)
 	if err == nil {
-		err = n.acceptFrom(r.Context(), tx, true)
+		err = api.intake.acceptFrom(r.Context(), tx, true)
 	}
 	if err == nil {
 		err = then(tx, raw)
@@ -127,17 +141,11 @@ func (n *Node) peerSubmission(w http.ResponseWriter, r *http.Request, then func(
 	}
 }
 
-// peerLastCosignature returns the requesting member's newest cosignature that this node knows. Members ask for it when
+// serveLastCosignature returns the requesting member's newest cosignature that this node knows. Members ask for it when
 // they start or recover.
-func (n *Node) peerLastCosignature(w http.ResponseWriter, r *http.Request) {
-	name := n.members().CosignerName(peer.Of(r.Context()))
-	answer, err := onLoop(r.Context(), n, func() (bundle, error) {
-		var answer bundle
-		if cp, sig, ok := n.machine.Trace(name); ok {
-			answer.Notes = append(answer.Notes, tlog.FormatNote(cp, []tlog.Signature{sig}))
-		}
-		return answer, nil
-	})
+func (api *peerAPI) serveLastCosignature(w http.ResponseWriter, r *http.Request) {
+	name := api.roster.members().CosignerName(peer.Of(r.Context()))
+	answer, err := api.driver.lastCosignature(r.Context(), name)
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -145,18 +153,10 @@ func (n *Node) peerLastCosignature(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer.encode())
 }
 
-// peerVoted returns, in decimal, the highest height at which this node has seen a vote of the requesting member.
-func (n *Node) peerVoted(w http.ResponseWriter, r *http.Request) {
+// serveVoted returns, in decimal, the highest height at which this node has seen a vote of the requesting member.
+func (api *peerAPI) serveVoted(w http.ResponseWriter, r *http.Request) {
 	name := peer.Of(r.Context())
-	height, err := onLoop(r.Context(), n, func() (uint64, error) {
-		var keys []ledger.Hash
-		for _, set := range n.membership.Load().known {
-			if row := set.ByName(name); row != nil {
-				keys = append(keys, ledger.Sum(row.Keys[ledger.KeyBlock]))
-			}
-		}
-		return n.machine.VotedTo(keys), nil
-	})
+	height, err := api.driver.highestVote(r.Context(), name)
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -164,8 +164,8 @@ func (n *Node) peerVoted(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, strconv.FormatUint(height, 10))
 }
 
-func (n *Node) peerCheckpoint(w http.ResponseWriter, r *http.Request) {
-	head, err := n.Head(r.Context())
+func (api *peerAPI) serveCheckpoint(w http.ResponseWriter, r *http.Request) {
+	head, err := api.store.Head(r.Context())
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -173,14 +173,14 @@ func (n *Node) peerCheckpoint(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(head.Note)
 }
 
-// peerMembers returns the signed chain of member sets, starting at the number in the query parameter "from".
-func (n *Node) peerMembers(w http.ResponseWriter, r *http.Request) {
+// serveMembers returns the signed chain of member sets, starting at the number in the query parameter "from".
+func (api *peerAPI) serveMembers(w http.ResponseWriter, r *http.Request) {
 	from, err := strconv.ParseUint(r.URL.Query().Get("from"), 10, 63)
 	if err != nil {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
 	}
-	links, err := onLoop(r.Context(), n, func() ([]ledger.MemberSetLink, error) { return n.machine.Final().MemberLinks(from), nil })
+	links, err := api.driver.memberLinks(r.Context(), from)
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -188,13 +188,13 @@ func (n *Node) peerMembers(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write((&ledger.MemberChain{Version: 1, Links: links}).Encode())
 }
 
-func (n *Node) peerTile(w http.ResponseWriter, r *http.Request) {
+func (api *peerAPI) serveTile(w http.ResponseWriter, r *http.Request) {
 	tile, err := tlog.ParseTilePath(r.URL.Path[len("/peer/1/"):])
 	if err != nil {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
 	}
-	data, err := n.Tile(r.Context(), tile)
+	data, err := api.store.Tile(r.Context(), tile)
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -217,4 +217,104 @@ func refusePeer(w http.ResponseWriter, err error) {
 		why = reason.New(reason.Malformed, "%v", err)
 	}
 	problem.Write(w, why)
+}
+
+// serveOverdue receives a transaction that has waited for a round at another member. A leader takes one from each member
+// per tick at most, so a member cannot use this path to evade the rate limits.
+func (api *peerAPI) serveOverdue(w http.ResponseWriter, r *http.Request) {
+	x := overdue{from: peer.Of(r.Context()), waited: api.idle.round}
+	var err error
+	if x.raw, err = io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission)); err == nil {
+		x.tx, err = api.intake.parseInTurn(r.Context(), x.raw)
+	}
+	if err == nil {
+		err = api.intake.checkOverdue(r.Context(), x.tx)
+	}
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	if api.idle.note(x, api.cfg.Now()) {
+		api.ordering.poolIfLeader(x.raw)
+	}
+}
+
+// serveEvidence receives a proof of equivocation from another member and verifies it. All members need the proof.
+// Otherwise some could keep following the dishonest leader, and leave the rest without a leader.
+func (api *peerAPI) serveEvidence(w http.ResponseWriter, r *http.Request) {
+	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxContradiction))
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	key, err := api.evidence.equivocatingKey(raw)
+	if err == nil && !api.evidence.isBanned(key) {
+		_, err = onLoop(r.Context(), api.loop, func() (struct{}, error) {
+			proof, err := ledger.ParseContradiction(raw)
+			if err != nil {
+				return struct{}{}, err
+			}
+			return struct{}{}, api.evidence.banProposer(key, proof)
+		})
+	}
+	if err != nil {
+		refusePeer(w, err)
+	}
+}
+
+// serveBlock returns an executed, non-final block by its hash.
+func (api *peerAPI) serveBlock(w http.ResponseWriter, r *http.Request) {
+	hash, err := hex.DecodeString(r.PathValue("hash"))
+	if err != nil || len(hash) != len(ledger.Hash{}) {
+		refusePeer(w, reason.New(reason.NotFound, "%v", err))
+		return
+	}
+	b, err := api.driver.block(r.Context(), ledger.Hash(hash))
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	_, _ = w.Write(encodeBlock(b))
+}
+
+// servePosition returns this node's order.Position at a Raft index of a log.
+func (api *peerAPI) servePosition(w http.ResponseWriter, r *http.Request) {
+	log, err := strconv.ParseUint(r.PathValue("log"), 10, 64)
+	index, err2 := strconv.ParseUint(r.PathValue("index"), 10, 64)
+	var at order.Position
+	if err = errors.Join(err, err2); err == nil {
+		at, err = api.ordering.positionIn(log, index)
+	}
+	if err != nil {
+		refusePeer(w, reason.New(reason.NotFound, "%v", err))
+		return
+	}
+	_, _ = w.Write(ledger.Encode(position{Version: 1, Term: at.Term, Height: at.Head.Height, Header: at.Head.Hash, View: at.Head.View,
+		Configured: at.Configured, Configuration: at.Configuration}))
+}
+
+// serveMLDSA answers a peer's final checkpoint with this member's ML-DSA cosignature on it.
+func (api *peerAPI) serveMLDSA(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), gatherTime)
+	defer cancel()
+	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, tlog.MaxNote))
+	if err == nil {
+		note, err = api.postQuantum.cosignFinal(ctx, peer.Of(ctx), note)
+	}
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	_, _ = w.Write(note) // the peer asks again
+}
+
+// serveHandover returns the cosignatures that this node has on a handover.
+func (api *peerAPI) serveHandover(w http.ResponseWriter, r *http.Request) {
+	number, _ := strconv.ParseUint(r.PathValue("number"), 10, 63) // there is no set 0
+	note, err := api.postQuantum.storedHandover(number)
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	_, _ = w.Write(note) // the peer asks again
 }

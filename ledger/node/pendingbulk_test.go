@@ -18,7 +18,7 @@ func bulkRevokeLineKey(c *ledgertest.Consortium, key string, from uint64) []byte
 }
 
 // awaitPending waits until a certificate has a pending revocation at the node, or until it has none.
-func (c *cluster) awaitPending(n *node.Node, index uint64, pending bool) {
+func (c *cluster) awaitPending(n *node.Member, index uint64, pending bool) {
 	c.t.Helper()
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()

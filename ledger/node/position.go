@@ -2,14 +2,11 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // Before a member installs a Raft snapshot, it asks its peers what their Raft logs contain at the snapshot's index.
@@ -29,43 +26,27 @@ type position struct {
 const maxPosition = 256
 
 // position returns the order.RaftConfig.Position function for a log.
-func (x *exchange) position(log uint64) func(ctx context.Context, peer string, index uint64) (order.Position, error) {
+func (p *peers) position(log uint64) func(ctx context.Context, peer string, index uint64) (order.Position, error) {
 	return func(ctx context.Context, peer string, index uint64) (order.Position, error) {
-		raw, err := x.do(ctx, http.MethodGet, peer, fmt.Sprintf("%s%d/%d", pathPosition, log, index), nil, maxPosition)
+		raw, err := p.do(ctx, http.MethodGet, peer, fmt.Sprintf("%s%d/%d", pathPosition, log, index), nil, maxPosition)
 		if err != nil {
 			return order.Position{}, err
 		}
-		var p position
-		if err := ledger.Decode(raw, &p); err != nil {
+		var at position
+		if err := ledger.Decode(raw, &at); err != nil {
 			return order.Position{}, fmt.Errorf("decoding a peer's Raft position: %w", err)
 		}
-		if p.Version != 1 {
-			return order.Position{}, fmt.Errorf("a position of version %d", p.Version)
+		if at.Version != 1 {
+			return order.Position{}, fmt.Errorf("a position of version %d", at.Version)
 		}
-		return order.Position{Term: p.Term, Head: order.Ref{Height: p.Height, Hash: p.Header, View: p.View}, Configured: p.Configured, Configuration: p.Configuration}, nil
+		return order.Position{Term: at.Term, Head: order.Ref{Height: at.Height, Hash: at.Header, View: at.View}, Configured: at.Configured, Configuration: at.Configuration}, nil
 	}
 }
 
-// peerPosition returns this node's order.Position at a Raft index of a log.
-func (n *Node) peerPosition(w http.ResponseWriter, r *http.Request) {
-	log, err := strconv.ParseUint(r.PathValue("log"), 10, 64)
-	index, err2 := strconv.ParseUint(r.PathValue("index"), 10, 64)
-	var at order.Position
-	if err = errors.Join(err, err2); err == nil {
-		at, err = n.positionIn(log, index)
-	}
-	if err != nil {
-		refusePeer(w, reason.New(reason.NotFound, "%v", err))
-		return
-	}
-	_, _ = w.Write(ledger.Encode(position{Version: 1, Term: at.Term, Height: at.Head.Height, Header: at.Head.Hash, View: at.Head.View,
-		Configured: at.Configured, Configuration: at.Configuration}))
-}
-
-func (n *Node) positionIn(log, index uint64) (order.Position, error) {
-	o := n.orders.Load()
-	if o == nil || o.log != log || o.raft == nil {
+func (o *ordering) positionIn(log, index uint64) (order.Position, error) {
+	engine := o.current.Load()
+	if engine == nil || engine.log != log {
 		return order.Position{}, order.ErrNoPosition
 	}
-	return o.raft.Position(index)
+	return engine.raft.Position(index)
 }

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sync"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -19,7 +21,12 @@ import (
 // Rebuilt is a data directory that [Rebuild] has filled from a copy of the log. No node may run on it until it is
 // closed.
 type Rebuilt struct {
-	n           *Node
+	cfg   Config
+	store *final.Store
+	close func() error // closes the store once
+	facts *factCache
+	sets  *membership // of the genesis block, until finish has verified the copy
+
 	finalLog    uint64       // the log in which a quorum cosigned the final state
 	final, head *state.State // head is above final after Extend
 	position    ledger.Position
@@ -34,8 +41,8 @@ const rebuildLayers = 64
 // entry bundles below it. Unlike [Restore], it validates every block again, and so learns which member set must have
 // cosigned the checkpoint. After an error, the caller must remove the directory.
 //
-// The directory has no signer memory. For a member, either set cfg.Rejoin, or call [Rebuilt.Seal]. If cfg.Replica is not
-// nil, Rebuild applies the blocks without validating them, and verifies the chain of member sets instead.
+// The directory has no signer memory. For a member, either set cfg.Rejoin, or call [Rebuilt.Seal]. If cfg.ForReplica is
+// set, Rebuild applies the blocks without validating them, and verifies the chain of member sets instead.
 func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileReader) (*Rebuilt, error) {
 	if err := cfg.Engines.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilding %s: %w", cfg.Dir, err)
@@ -47,9 +54,14 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 	if err := Init(cfg); err != nil {
 		return nil, err
 	}
-	r := &Rebuilt{n: &Node{cfg: cfg, facts: newFactCache(cfg.Engines), running: ctx}, finalLog: cp.Log()}
+	store, genesis, _, err := openDirectory(&cfg)
+	if err != nil {
+		return nil, err
+	}
+	r := &Rebuilt{cfg: cfg, store: store, close: sync.OnceValue(store.Close), facts: newFactCache(cfg.Engines),
+		final: genesis, finalLog: cp.Log()}
 	src := &source{note: note, target: &tlog.Verified{Checkpoint: cp}, tiles: bundles}
-	if r.final, _, err = r.n.openDirectory(); err == nil {
+	if r.sets, err = membershipOf(genesis, genesis); err == nil {
 		err = r.replay(ctx, src)
 	}
 	if err == nil {
@@ -64,7 +76,7 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 // replay validates and stores the entries of src.
 func (r *Rebuilt) replay(ctx context.Context, src *source) error {
 	for r.final.Size() < src.target.Size {
-		entries, err := src.read(r.final, r.n.cfg.Part)
+		entries, err := src.read(r.final, r.cfg.Part)
 		for err == nil && len(entries) > 0 {
 			if err = ctx.Err(); err == nil {
 				entries, err = r.storeValid(src, entries)
@@ -79,19 +91,19 @@ func (r *Rebuilt) replay(ctx context.Context, src *source) error {
 
 // storeValid validates and stores the first blocks of entries, which end with a block. It returns the other entries.
 func (r *Rebuilt) storeValid(src *source, entries [][]byte) ([][]byte, error) {
-	if r.n.cfg.Replica != nil {
+	if r.cfg.ForReplica {
 		blocks, err := applyEntries(r.final, entries)
 		if err != nil {
 			return nil, err
 		}
 		r.final = blocks[len(blocks)-1].State
-		return nil, r.n.persist(blocks, entries, src.final(r.final))
+		return nil, r.store.Persist(blocks, entries, src.final(r.final))
 	}
 	var blocks []*commit.Pending
 	st, done := r.final, 0
 	for done < len(entries) && len(blocks) < rebuildLayers {
 		block := entries[done : done+slices.IndexFunc(entries[done:], ledger.IsEpoch)+1]
-		next, again, err := state.Revalidate(st, block, r.n.facts, nil)
+		next, again, err := state.Revalidate(st, block, r.facts, nil)
 		if err == nil && len(again.Differs) > 0 {
 			err = errors.New(again.Differs[0].String())
 		}
@@ -102,21 +114,21 @@ func (r *Rebuilt) storeValid(src *source, entries [][]byte) ([][]byte, error) {
 		st, done = next, done+len(block)
 	}
 	r.final = st
-	return entries[done:], r.n.persist(blocks, entries[:done], src.final(st))
+	return entries[done:], r.store.Persist(blocks, entries[:done], src.final(st))
 }
 
 // finish verifies the checkpoint against the replayed state, and stores it.
 func (r *Rebuilt) finish(ctx context.Context, src *source) error {
-	n, st := r.n, r.final
+	st := r.final
 	if st.Size() != src.target.Size || st.Root() != src.target.Root || r.finalLog < st.Channel().Log {
 		return errors.New("the entries do not match the checkpoint")
 	}
-	_, err := verified(src.note, st)
-	if err == nil && n.cfg.Replica != nil {
-		_, err = verifyBy(n.members(), st.MemberLinks(1), src.note) // n.members is still the first set.
+	_, err := final.Verify(src.note, st)
+	if err == nil && r.cfg.ForReplica {
+		_, err = verifyThrough(r.sets.set, st.MemberLinks(1), src.note)
 	}
 	if err == nil {
-		src.note, err = stripForeignSignatures(src.note, st)
+		src.note, err = final.StripForeignSignatures(src.note, st)
 	}
 	if err != nil {
 		return fmt.Errorf("verifying the checkpoint: %w", err)
@@ -125,19 +137,13 @@ func (r *Rebuilt) finish(ctx context.Context, src *source) error {
 	if err != nil {
 		return err
 	}
-	n.membership.Store(sets)
+	r.sets = sets
 	r.head, r.position = st, ledger.Position{Log: r.finalLog, Height: st.Channel().Height, Header: st.Channel().Header}
-	n.lastOrigin, n.unwritten = src.target.Origin, src.note
-	return errors.Join(n.store.commit(nil, src.final(st)), n.writeCheckpoint(), n.store.merge(ctx))
+	return errors.Join(r.store.Commit(nil, src.final(st)), r.store.Publish(src.note, st), r.store.Merge(ctx))
 }
 
 // Close closes the directory. Later calls do nothing.
-func (r *Rebuilt) Close() error {
-	if r.n.closing {
-		return nil
-	}
-	return r.n.release()
-}
+func (r *Rebuilt) Close() error { return r.close() }
 
 // Members returns the member set that is active after the newest block.
 func (r *Rebuilt) Members() (*ledger.MemberSet, error) { return r.head.Members() }
@@ -152,8 +158,8 @@ func (r *Rebuilt) FinalLog() uint64 { return r.finalLog }
 
 // Cosigned reports whether a quorum of any of the channel's member sets has cosigned a checkpoint.
 func (r *Rebuilt) Cosigned(note []byte) bool {
-	return slices.ContainsFunc(r.n.membership.Load().known, func(set *ledger.MemberSet) bool {
-		_, err := verifiedBy(set, note)
+	return slices.ContainsFunc(r.sets.known, func(set *ledger.MemberSet) bool {
+		_, err := final.VerifyBy(set, note)
 		return err == nil
 	})
 }
@@ -163,13 +169,13 @@ func (r *Rebuilt) Contains(cp tlog.Checkpoint) (bool, error) {
 	if cp.Size > r.final.Size() || cp.Log() > r.finalLog {
 		return false, nil
 	}
-	root, err := tlog.TreeRoot(r.n.tiles, cp.Size)
+	root, err := tlog.TreeRoot(r.store.Tiles(), cp.Size)
 	return root == cp.Root, err
 }
 
 // Later reports whether a quorum has voted for the certificate, and its position is above the newest one here.
 func (r *Rebuilt) Later(c *ledger.QuorumCertificate) bool {
-	set := r.n.members()
+	set := r.sets.set
 	return c.Position().Compare(r.position) > 0 && c.Among(set).Check(r.final.Channel().Channel, set, set) == nil
 }
 
@@ -185,13 +191,13 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 	}
 	st, blocks := r.final, [][]byte(nil)
 	for _, b := range slices.Backward(chain) {
-		x, err := state.Execute(st, b, r.n.facts)
+		x, err := state.Execute(st, b, r.facts)
 		if err != nil {
 			return fmt.Errorf("executing height %d: %w", b.Header.Height, err)
 		}
 		st, blocks = x.State, append(blocks, encodeBlock(b))
 	}
-	electors, after, err := setsOf(st)
+	electors, after, err := final.SetsOf(st)
 	if err != nil {
 		return err
 	}
@@ -205,14 +211,14 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 
 // CheckApproval returns an error unless a quorum of this channel's governance keys has signed tx. It ignores the expiry.
 func (r *Rebuilt) CheckApproval(tx *ledger.Parsed) error {
-	return refusalOr(r.head.CheckStatementSignatures(tx, r.n.facts))
+	return refusalOr(r.head.CheckStatementSignatures(tx, r.facts))
 }
 
 // Seal creates a signer memory in which the member has sealed all logs below the given one, at the newest position. The
 // node then never signs in those logs again, so it need not know what it signed there. The caller must have checked
 // that a quorum approved r.Plan(log), and that the member has signed nothing in that log.
 func (r *Rebuilt) Seal(log uint64) error {
-	cfg := r.n.cfg
+	cfg := r.cfg
 	applied := layout.AppliedPlan{Plan: r.Plan(log), Blocks: r.blocks}
 	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Continued), applied.Encode()); err != nil {
 		return err

@@ -7,21 +7,37 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/reason"
 )
 
-// A replica is a node without keys, peers, commit machine or loop. It stores and serves the log as a member does that
-// is catching up, and its caller supplies the entries.
+// A Replica is a node without keys, peers, commit machine or loop. It stores and serves the log as a member does that
+// is catching up, and its caller supplies the entries. It is safe for concurrent use.
+type Replica struct {
+	*final.Reader
+	*contracts
+	store   *final.Store
+	failure *failure
+	tasks   *tasks
+	stored  *atomic.Pointer[storedState]
+	closed  atomic.Bool
+}
 
-// ReplicaConfig makes a node a replica. The caller must not use its Submit and Settled methods.
+// storedState is what a Copy tells its replica about the stored state.
+type storedState struct {
+	members *ledger.MemberSet
+	health  wire.Health
+}
+
+// ReplicaConfig says where a replica gets its log.
 type ReplicaConfig struct {
 	// Trust must accept the stored checkpoint before the node serves it. The directory may come from a backup that
 	// former members have forged.
@@ -36,10 +52,72 @@ var ErrMemberData = errors.New("the directory belongs to a member, and a replica
 // maxReplicaLag is the age of the newest checkpoint from which a replica is unhealthy. Members cosign every 30 seconds.
 const maxReplicaLag = 2 * time.Minute
 
+// OpenReplica starts a replica on an initialised directory. It returns ErrMemberData for the directory of a member.
+func OpenReplica(cfg Config, source ReplicaConfig) (_ *Replica, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("opening the node in %s: %w", cfg.Dir, err)
+		}
+	}()
+	if err := cfg.check(); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{layout.Signer, layout.Orderer} {
+		if found, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, name)); err != nil || found {
+			return nil, cmp.Or(err, ErrMemberData)
+		}
+	}
+	store, st, f, err := openDirectory(&cfg)
+	if err != nil {
+		return nil, err
+	}
+	r := &Replica{Reader: store.Reader, contracts: newContracts(&cfg, store, newFactCache(cfg.Engines), maxReplicaLag),
+		store: store, failure: newFailure(nil), tasks: newTasks(), stored: new(atomic.Pointer[storedState])}
+	c := &Copy{part: cfg.Part, to: store, failure: r.failure, stored: r.stored, upgrade: upgradeWatch{log: cfg.Log}}
+	if err := c.setState(st); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	if v, err := source.Trust.Verify(f.Checkpoint); err == nil && v.Size == f.Size && v.Root == f.Root {
+		if err := store.Publish(f.Checkpoint, st); err != nil {
+			return nil, errors.Join(err, r.Close())
+		}
+	}
+	r.tasks.start(func() { source.Follow(r.tasks.ctx, c) })
+	return r, nil
+}
+
+// Close stops following the log, and closes the files. Later calls do nothing.
+func (r *Replica) Close() error {
+	if r.closed.Swap(true) {
+		return nil
+	}
+	r.tasks.stop()
+	return r.store.Close()
+}
+
+// Ready waits until the replica has a checkpoint to serve.
+func (r *Replica) Ready(ctx context.Context) error {
+	return awaitReady(ctx, r.store, r.failure, r.tasks)
+}
+
+// Failure waits until a write has failed and returns its error, or returns nil if ctx ends first.
+func (r *Replica) Failure(ctx context.Context) error { return r.failure.wait(ctx) }
+
+// DryRun is like [Member.DryRun], on the final state.
+func (r *Replica) DryRun(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
+	return r.dryRun(ctx, submission, func(try func(*state.State) error) error {
+		return r.onFinal(ctx, func(v *final.View) error { return try(v.State.On(v.Scanner(ctx))) })
+	})
+}
+
 // A Copy is the writing end of a replica. It is not safe for concurrent use.
 type Copy struct {
-	n     *Node
-	state *state.State // the stored state
+	part    int // see Config.Part
+	to      *final.Store
+	failure *failure
+	stored  *atomic.Pointer[storedState]
+	upgrade upgradeWatch
+	state   *state.State // the stored state
 
 	// The copy stores entries when they reach a checkpoint or fill a part, so that it seldom stops between checkpoints.
 	entries [][]byte
@@ -49,39 +127,15 @@ type Copy struct {
 	goalNote []byte
 }
 
-// openReplica opens the directory and starts to follow the log.
-func (n *Node) openReplica() error {
-	for _, name := range []string{layout.Signer, layout.Orderer} {
-		if found, err := durablefs.Exists(n.cfg.FS, path.Join(n.cfg.Dir, name)); err != nil || found {
-			return cmp.Or(err, ErrMemberData)
-		}
-	}
-	st, f, err := n.openDirectory()
-	if err != nil {
-		return err
-	}
-	c := &Copy{n: n}
-	if err := c.setState(st); err != nil {
-		return err
-	}
-	if v, err2 := n.cfg.Replica.Trust.Verify(f.Checkpoint); err2 == nil && v.Size == f.Size && v.Root == f.Root {
-		if err := n.publish(f.Checkpoint, st); err != nil {
-			return err
-		}
-	}
-	n.follows.Go(func() { n.cfg.Replica.Follow(n.following, c) })
-	return nil
-}
-
 // Position discards the entries that are not stored yet, and returns the tree of those that are.
 func (c *Copy) Position() tlog.Checkpoint {
 	c.entries, c.bytes, c.goalNote = nil, 0, nil
-	return tlog.Checkpoint{Origin: c.n.members().Origin(c.log()), Size: c.state.Size(), Root: c.state.Root()}
+	return tlog.Checkpoint{Origin: c.stored.Load().members.Origin(c.log()), Size: c.state.Size(), Root: c.state.Root()}
 }
 
 // log returns the number of the newest log that the copy has reached.
 func (c *Copy) log() uint64 {
-	return max(c.state.Channel().Log, tlog.Checkpoint{Origin: c.n.lastOrigin}.Log())
+	return max(c.state.Channel().Log, tlog.Checkpoint{Origin: c.to.Origin()}.Log())
 }
 
 // Append adds whole blocks, which may be none. The caller must have verified the checkpoint in note, and that its tree
@@ -113,7 +167,7 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 		c.goal, c.goalNote = cp, note
 		return c.store(goal, goalNote)
 	}
-	if len(c.entries) >= cmp.Or(c.n.cfg.Part, defaultPart) || c.bytes >= partBytes {
+	if len(c.entries) >= cmp.Or(c.part, defaultPart) || c.bytes >= partBytes {
 		return c.store(cp, note)
 	}
 	return nil
@@ -121,8 +175,8 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 
 // store stores the waiting entries up to a checkpoint, and publishes the checkpoint if they reach it.
 func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
-	n, st := c.n, c.state
-	if err := n.failed(); err != nil {
+	st := c.state
+	if err := c.failure.cause(); err != nil {
 		return err
 	}
 	entries := c.entries[:min(uint64(len(c.entries)), cp.Size-st.Size())]
@@ -139,16 +193,15 @@ func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
 			return err
 		}
 	}
-	if err := n.persist(blocks, entries, (&source{note: note}).final(st)); err != nil {
-		return n.fail(err)
+	if err := c.to.Persist(blocks, entries, (&source{note: note}).final(st)); err != nil {
+		return c.failure.fail(err)
 	}
 	c.entries, c.bytes = slices.Clone(c.entries[len(entries):]), 0
 	if err = c.setState(st); err == nil && reached {
-		err = n.publish(note, st)
-		n.flushCheckpoint()
+		err = errors.Join(c.to.Publish(note, st), c.to.Flush())
 	}
 	if err != nil {
-		return n.fail(err)
+		return c.failure.fail(err)
 	}
 	return nil
 }
@@ -159,14 +212,14 @@ func (c *Copy) newer(cp tlog.Checkpoint, note []byte, st *state.State) ([]byte, 
 	if st.Root() != cp.Root {
 		return nil, fmt.Errorf("the log has another root than the checkpoint at size %d", cp.Size)
 	}
-	v, err := verified(note, st)
+	v, err := final.Verify(note, st)
 	if err == nil {
-		note, err = stripForeignSignatures(note, st)
+		note, err = final.StripForeignSignatures(note, st)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("verifying the checkpoint at size %d: %w", cp.Size, err)
 	}
-	head, _ := c.n.Head(context.Background()) // It is zero before the first checkpoint.
+	head, _ := c.to.Head(context.Background()) // It is zero before the first checkpoint.
 	if head.Origin == cp.Origin && head.Size == cp.Size && cmp.Or(cmp.Compare(int64(v.Time), head.Time.Unix()), len(note)-len(head.Note)) <= 0 {
 		return nil, nil
 	}
@@ -175,23 +228,24 @@ func (c *Copy) newer(cp tlog.Checkpoint, note []byte, st *state.State) ([]byte, 
 
 // setState records the stored state, and what Health reports about it.
 func (c *Copy) setState(st *state.State) error {
-	sets, err := membershipOf(st, st)
+	set, err := st.Members()
 	if err != nil {
 		return err
 	}
 	c.state = st
-	c.n.membership.Store(sets)
-	c.n.checkUpgrade(st)
+	c.upgrade.check(st)
 	ch := st.Channel()
-	c.n.healthy.Store(&wire.Health{Channel: ch.Name, Height: ch.Height, Size: st.Size(), MemberSet: sets.set.Number, ProtocolVersion: ch.ProtocolVersion,
-		NewestProtocolVersion: ledger.NewestProtocolVersion, Upgrade: c.n.unsupportedUpgrade()})
+	c.stored.Store(&storedState{set, wire.Health{Channel: ch.Name, Height: ch.Height, Size: st.Size(),
+		MemberSet: set.Number, ProtocolVersion: ch.ProtocolVersion, NewestProtocolVersion: ledger.NewestProtocolVersion,
+		Upgrade: c.upgrade.unsupported()}})
 	return nil
 }
 
-// replicaHealth implements Health. All its times come from the cosignatures on the newest checkpoint.
-func (n *Node) replicaHealth(ctx context.Context) (wire.Health, error) {
-	h := *n.healthy.Load()
-	head, err := n.Head(ctx)
+// Health returns the replica's state. All its times come from the cosignatures on the newest checkpoint.
+func (r *Replica) Health(ctx context.Context) (wire.Health, error) {
+	stored := r.stored.Load()
+	h := stored.health
+	head, err := r.Head(ctx)
 	if err != nil {
 		h.Error = fmt.Sprintf("catching up; %d entries are stored", h.Size)
 		return h, err
@@ -202,25 +256,16 @@ func (n *Node) replicaHealth(ctx context.Context) (wire.Health, error) {
 	}
 	h.Origin, h.Final, h.Size, h.Freshness, h.Recovery.Log = head.Origin, head.Height, head.Size, head.Time, cp.Log()
 	h.Cosigned = map[string]time.Time{}
-	for _, member := range n.members().Policy(cp.Log()).Witnesses {
+	for _, member := range stored.members.Policy(cp.Log()).Witnesses {
 		for _, s := range signatures {
 			if at, ok := tlog.VerifyCosignature(cp, member.Key, s); ok {
 				h.Cosigned[member.Name] = time.Unix(int64(min(at, lastSecond)), 0).UTC()
 			}
 		}
 	}
-	if refusal := n.checkCurrent(head); refusal != nil {
+	if refusal := r.checkCurrent(head); refusal != nil {
 		h.Error = refusal.Detail
 	}
 	h.OK = h.Error == ""
 	return h, nil
-}
-
-// checkCurrent refuses an old head at a replica. A clock that is far behind cannot tell, so it counts as old too.
-func (n *Node) checkCurrent(head ledger.Head) *reason.Error {
-	if n.cfg.Replica == nil || n.cfg.Now().Sub(head.Time).Abs() <= maxReplicaLag {
-		return nil
-	}
-	return reason.New(reason.Busy, "this replica's newest checkpoint is from %s, and its clock says %s",
-		head.Time.Format(time.RFC3339), n.cfg.Now().UTC().Format(time.RFC3339))
 }

@@ -24,7 +24,7 @@ import (
 
 // A testReplica is a replica in memory, which the test feeds from the log of a consortium of four.
 type testReplica struct {
-	*node.Node
+	*node.Replica
 	t    *testing.T
 	cfg  node.Config
 	copy *node.Copy
@@ -47,13 +47,13 @@ func newTestReplica(t *testing.T) *testReplica {
 func (r *testReplica) open(trust tlog.NoteVerifier) {
 	r.t.Helper()
 	copies := make(chan *node.Copy, 1)
-	r.cfg.Replica = &node.ReplicaConfig{Trust: trust, Follow: func(_ context.Context, to *node.Copy) { copies <- to }}
-	n, err := node.Open(r.t.Context(), r.cfg)
+	source := node.ReplicaConfig{Trust: trust, Follow: func(_ context.Context, to *node.Copy) { copies <- to }}
+	n, err := node.OpenReplica(r.cfg, source)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() { _ = n.Close() })
-	r.Node, r.copy = n, <-copies
+	r.Replica, r.copy = n, <-copies
 	r.sent = int(r.copy.Position().Size)
 }
 
@@ -217,8 +217,7 @@ func TestReplicaRefusesAMembersDirectory(t *testing.T) {
 	if err != nil || n.Close() != nil {
 		t.Fatal(err)
 	}
-	cfg.Replica = &node.ReplicaConfig{}
-	if _, err := node.Open(t.Context(), cfg); !errors.Is(err, node.ErrMemberData) {
+	if _, err := node.OpenReplica(cfg, node.ReplicaConfig{}); !errors.Is(err, node.ErrMemberData) {
 		t.Errorf("got %v, want ErrMemberData", err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -15,38 +17,42 @@ import (
 // Restore does not create the signer memory. If the member's keys have ever signed, initialise the directory with
 // Config.Rejoin, so that the node asks its peers.
 func Restore(ctx context.Context, cfg Config, note []byte, tiles tlog.TileReader) error {
-	n := &Node{cfg: cfg, running: ctx}
-	return errors.Join(n.restore(ctx, &source{note: note, tiles: tiles}), n.release())
+	store, st, _, err := openDirectory(&cfg)
+	if err == nil {
+		err = errors.Join(restore(ctx, store, st, &source{note: note, tiles: tiles}, cfg.Part), store.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("restoring %s: %w", cfg.Dir, err)
+	}
+	return nil
 }
 
-func (n *Node) restore(ctx context.Context, src *source) error {
-	st, _, err := n.openDirectory()
+// restore extends a store from its state st to the checkpoint of src, in parts of about the given number of entries.
+func restore(ctx context.Context, store *final.Store, st *state.State, src *source, entries int) error {
+	set, err := st.Members()
 	if err != nil {
-		return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
+		return err
 	}
-	if src.target, err = verifiedBy(n.membership.Load().set, src.note); err != nil {
-		return fmt.Errorf("restoring %s: the checkpoint: %w", n.cfg.Dir, err)
+	if src.target, err = final.VerifyBy(set, src.note); err != nil {
+		return fmt.Errorf("the checkpoint: %w", err)
 	}
 	for st.Size() < src.target.Size {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		p, err := src.next(st, n.cfg.Part)
+		p, err := src.next(st, entries)
 		if err != nil {
-			return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
+			return err
 		}
 		blocks, err := src.applyEntries(p)
 		if err != nil {
-			return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
+			return err
 		}
 		st = blocks[len(blocks)-1].State
-		if err := n.persist(blocks, p.entries, src.final(st)); err != nil {
-			return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
+		if err := store.Persist(blocks, p.entries, src.final(st)); err != nil {
+			return err
 		}
 	}
 	// A crash here or during the merge loses no records. They are only spread over more tables.
-	if err := n.store.merge(ctx); err != nil {
-		return fmt.Errorf("restoring %s: %w", n.cfg.Dir, err)
-	}
-	return nil
+	return store.Merge(ctx)
 }

@@ -24,7 +24,7 @@ import (
 // nodeTiles reads a node's tiles, and optionally alters them.
 type nodeTiles struct {
 	ctx context.Context
-	n   *node.Node
+	n   *node.Member
 	lie func(tlog.Tile, []byte) []byte
 }
 
@@ -37,7 +37,7 @@ func (c nodeTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 }
 
 // donor runs the workload on a new node, and leaves the node open.
-func donor(t *testing.T, c *ledgertest.Consortium) (*node.Node, ledger.Head) {
+func donor(t *testing.T, c *ledgertest.Consortium) (*node.Member, ledger.Head) {
 	t.Helper()
 	fs := vfs.NewMem()
 	mustInit(t, c, fs)

@@ -27,7 +27,7 @@ import (
 )
 
 // isPending reports whether a certificate has a pending revocation at the node.
-func isPending(t *testing.T, n *node.Node, index uint64) bool {
+func isPending(t *testing.T, n *node.Member, index uint64) bool {
 	t.Helper()
 	_, pending, err := n.RevocationPending(t.Context(), index)
 	if err != nil {
@@ -37,7 +37,7 @@ func isPending(t *testing.T, n *node.Node, index uint64) bool {
 }
 
 // publishToRevoke publishes a certificate, and returns its log index and a transaction that revokes it.
-func publishToRevoke(t *testing.T, n *node.Node, c *ledgertest.Consortium, clock *ledgertest.Clock) (index uint64, revocation []byte) {
+func publishToRevoke(t *testing.T, n *node.Member, c *ledgertest.Consortium, clock *ledgertest.Clock) (index uint64, revocation []byte) {
 	t.Helper()
 	published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
 		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
@@ -109,7 +109,7 @@ func TestPendingRevocationOutlivesRequest(t *testing.T) {
 	left := make(chan struct{})
 	var armed atomic.Bool
 	cfg.Now = func() time.Time {
-		if stack := make([]byte, 1<<12); armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*Node).addRevocation.func")) {
+		if stack := make([]byte, 1<<12); armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*intake).addRevocation.func")) {
 			armed.Store(false)
 			leave()
 			select {

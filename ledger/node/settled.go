@@ -26,40 +26,19 @@ func (p signedSoFar) within(h ledger.Head) bool {
 //
 // A quorum has cosigned every final checkpoint, and any two quorums share an honest member. A client that calls Settled
 // on a quorum and reads the newest of their heads therefore sees everything that was final before the call.
-func (n *Node) Settled(ctx context.Context) error {
-	p, err := n.signedSoFar(ctx)
+func (m *Member) Settled(ctx context.Context) error {
+	p, err := m.driver.signedSoFar(ctx)
 	if err != nil {
 		return err
 	}
-	return n.until(ctx, p.within)
+	return m.store.Until(ctx, p.within)
 }
 
-func (n *Node) signedSoFar(ctx context.Context) (signedSoFar, error) {
-	return onLoop(ctx, n, func() (signedSoFar, error) {
-		if !n.maySign {
+func (d *driver) signedSoFar(ctx context.Context) (signedSoFar, error) {
+	return onLoop(ctx, d.loop, func() (signedSoFar, error) {
+		if !d.maySign {
 			return signedSoFar{}, ledger.ErrBusy // the node does not yet know what it has signed
 		}
-		return signedSoFar{n.machine.Memory(), n.minSignSize}, nil
+		return signedSoFar{d.machine.Memory(), d.minSignSize}, nil
 	})
-}
-
-// Reached waits until the final tree has at least the given number of entries.
-func (n *Node) Reached(ctx context.Context, entries uint64) error {
-	return n.until(ctx, func(h ledger.Head) bool { return h.Size >= entries })
-}
-
-// until waits for a final head for which enough returns true.
-func (n *Node) until(ctx context.Context, enough func(ledger.Head) bool) error {
-	for {
-		changed := n.Changed() // before reading the head, so that no change is missed
-		h, err := n.Head(ctx)
-		if err != nil || enough(h) {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }

@@ -12,7 +12,9 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -22,6 +24,9 @@ import (
 // A member cosigns at most one result of a block, whatever statements it is shown. Two results therefore cannot both
 // become final.
 
+// statementInterval is the pause before a stored statement is sent again.
+const statementInterval = 2 * time.Second
+
 // A statement is a stored crash statement.
 type statement struct {
 	*ledger.CrashStatement
@@ -30,17 +35,17 @@ type statement struct {
 }
 
 // refusedIn returns the transactions of a block that a statement refuses. It runs on the loop.
-func (n *Node) refusedIn(block ledger.Hash) []ledger.Hash {
-	if s := n.statements[block]; s != nil {
+func (g *guard) refusedIn(block ledger.Hash) []ledger.Hash {
+	if s := g.statements[block]; s != nil {
 		return s.Transactions
 	}
 	return nil
 }
 
 // loadStatements reads the stored statements. A damaged file stops the node, which may have cosigned its result.
-func (n *Node) loadStatements() error {
-	n.statements = map[ledger.Hash]*statement{}
-	names, err := n.cfg.FS.List(path.Join(n.cfg.Dir, layout.Statements))
+func (g *guard) loadStatements() error {
+	g.statements = map[ledger.Hash]*statement{}
+	names, err := g.cfg.FS.List(path.Join(g.cfg.Dir, layout.Statements))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("listing the crash statements: %w", err)
 	}
@@ -49,7 +54,7 @@ func (n *Node) loadStatements() error {
 			continue
 		}
 		name := path.Join(layout.Statements, base)
-		raw, err := durablefs.Read(n.cfg.FS, path.Join(n.cfg.Dir, name), ledger.MaxSubmission)
+		raw, err := durablefs.Read(g.cfg.FS, path.Join(g.cfg.Dir, name), ledger.MaxSubmission)
 		if err != nil {
 			return fmt.Errorf("reading %s: %w", name, err)
 		}
@@ -57,42 +62,42 @@ func (n *Node) loadStatements() error {
 		if err != nil {
 			return fmt.Errorf("%w: %s: %v", layout.ErrDamaged, name, err)
 		}
-		n.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
+		g.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
 	}
 	return nil
 }
 
 // acceptStatement stores a statement about a block that this node has not executed. Only a node that has halted at that
 // block accepts one, so a statement cannot remove a transaction from a block that works. It runs on the loop.
-func (n *Node) acceptStatement(tx *ledger.Parsed, a *ledger.CrashStatement) error {
-	old, head, b := n.statements[a.Block], n.machine.Head(), n.attempts.waiting
+func (g *guard) acceptStatement(at progress, head *state.State, signed *commit.Signed, tx *ledger.Parsed,
+	a *ledger.CrashStatement) error {
+	old, b := g.statements[a.Block], g.attempts.waiting
 	switch {
 	case old != nil && old.Covers(a) && a.Covers(old.CrashStatement):
-		return refusalOr(head.CheckStatementSignatures(tx, n.facts)) // a copy of the stored one
-	case !n.halted() || n.unfinished().Block != a.Block:
-		return reason.New(reason.BadStatement, "%s has not halted at block %x", n.cfg.Member, a.Block)
+		return refusalOr(head.CheckStatementSignatures(tx, g.facts)) // a copy of the stored one
+	case !g.halted(at) || g.unfinished(at).Block != a.Block:
+		return reason.New(reason.BadStatement, "%s has not halted at block %x", g.cfg.Member, a.Block)
 	case b == nil || b.Header.Previous != head.Channel().Header:
 		return fmt.Errorf("%w: the orderer has not delivered the block again yet", ledger.ErrBusy)
 	case old != nil && !a.Covers(old.CrashStatement):
 		return reason.New(reason.BadStatement, "it must also name the transactions that an earlier statement refuses: %x", old.Transactions)
 	}
-	if m := n.machine.Memory(); m != nil && m.Log >= b.Header.Log && m.Size > head.Size() {
-		return reason.New(reason.BadStatement, "%s has already cosigned a result of this block", n.cfg.Member)
+	if signed != nil && signed.Log >= b.Header.Log && signed.Size > head.Size() {
+		return reason.New(reason.BadStatement, "%s has already cosigned a result of this block", g.cfg.Member)
 	}
-	if err := refusalOr(head.CheckCrashStatement(tx, b, n.facts)); err != nil {
+	if err := refusalOr(head.CheckCrashStatement(tx, b, g.facts)); err != nil {
 		return err
 	}
 	raw := (&ledger.Submission{Envelope: tx.Raw, Bodies: tx.Bodies}).Encode()
-	err := durablefs.MkdirAll(n.cfg.FS, n.cfg.Dir, path.Join(n.cfg.Dir, layout.Statements))
+	err := durablefs.MkdirAll(g.cfg.FS, g.cfg.Dir, path.Join(g.cfg.Dir, layout.Statements))
 	if err == nil {
-		err = durablefs.Replace(n.cfg.FS, path.Join(n.cfg.Dir, layout.StatementOf(a.Block)), raw)
+		err = durablefs.Replace(g.cfg.FS, path.Join(g.cfg.Dir, layout.StatementOf(a.Block)), raw)
 	}
 	if err != nil {
-		return n.fail(fmt.Errorf("storing a crash statement: %w", err))
+		return g.failure.fail(fmt.Errorf("storing a crash statement: %w", err))
 	}
-	n.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
-	n.updateTip()
-	n.cfg.Log.Warn("a quorum has refused transactions of the block, and this node resumes", "height", a.Height, "transactions", fmt.Sprintf("%x", a.Transactions))
+	g.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
+	g.cfg.Log.Warn("a quorum has refused transactions of the block, and this node resumes", "height", a.Height, "transactions", fmt.Sprintf("%x", a.Transactions))
 	return nil
 }
 
@@ -106,31 +111,31 @@ func refusalOr(refusal *reason.Error, err error) error {
 
 // forwardStatements sends the stored statements to the peers and the orderer, and removes those that the final log no
 // longer needs. It runs on the loop, once per tick.
-func (n *Node) forwardStatements() error {
-	now, final := n.cfg.Now(), n.machine.Final()
-	for block, s := range n.statements {
+func (g *guard) forwardStatements(final *state.State) error {
+	now := g.cfg.Now()
+	for block, s := range g.statements {
 		if final.Channel().Height >= s.Height && !final.Awaits(s.CrashStatement) {
 			// The removal need not be durable, because the next start would repeat it.
-			if err := n.cfg.FS.Remove(path.Join(n.cfg.Dir, layout.StatementOf(block))); err != nil {
+			if err := g.cfg.FS.Remove(path.Join(g.cfg.Dir, layout.StatementOf(block))); err != nil {
 				return fmt.Errorf("removing a crash statement: %w", err)
 			}
-			delete(n.statements, block)
-		} else if now.Sub(s.sent).Abs() >= resubmitInterval {
+			delete(g.statements, block)
+		} else if now.Sub(s.sent).Abs() >= statementInterval {
 			s.sent = now
-			n.views.Go(func() { n.sendStatement(s.raw) }) // Close waits for this goroutine
+			g.tasks.start(func() { g.sendStatement(s.raw) })
 		}
 	}
 	return nil
 }
 
 // sendStatement submits a statement to every member. It ignores errors, because a later tick sends it again.
-func (n *Node) sendStatement(raw []byte) {
-	ctx, cancel := context.WithTimeout(n.running, peerPostTimeout)
+func (g *guard) sendStatement(raw []byte) {
+	ctx, cancel := context.WithTimeout(g.tasks.ctx, peerPostTimeout)
 	defer cancel()
 	var sends sync.WaitGroup
-	for _, peer := range n.others() {
-		sends.Go(func() { _ = n.exchange.forward(ctx, peer, raw) })
+	for _, peer := range g.roster.others() {
+		sends.Go(func() { _ = g.peers.forward(ctx, peer, raw) })
 	}
-	_ = n.engine().Submit(ctx, raw)
+	_ = g.ordering.submit(ctx, raw)
 	sends.Wait()
 }

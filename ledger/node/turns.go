@@ -2,24 +2,20 @@ package node
 
 import (
 	"context"
+	"errors"
 	"runtime"
 
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
-// turns limits the work that runs beside the loop, and shares it between clients. A client is an address or a member.
-// The API limits how many requests of each kind can wait.
-type turns struct {
-	checks  *share.Turns // decoding and authenticating transactions; one client gets half of the processors
-	dryRuns *share.Turns // a quarter of the processors, because no quota pays for dry runs
-	queries *share.Turns // half of the processors
-}
-
-func newTurns() turns {
-	half, quarter := max(1, runtime.GOMAXPROCS(0)/2), max(1, runtime.GOMAXPROCS(0)/4)
-	return turns{checks: share.NewTurns(2*half, half), dryRuns: share.NewTurns(quarter, quarter),
-		queries: share.NewTurns(2*quarter, 2*quarter)}
+// newCheckTurns shares the processors for decoding and authenticating transactions. A client is an address or a member,
+// and gets half of them at most. The API limits how many requests can wait.
+func newCheckTurns() *share.Turns {
+	half := max(1, runtime.GOMAXPROCS(0)/2)
+	return share.NewTurns(2*half, half)
 }
 
 // smallTransaction is the size in bytes up to which a client's transactions queue apart from its larger ones. A
@@ -28,12 +24,12 @@ const smallTransaction = 16<<10 + ledger.SignatureRoom
 
 // inTurn runs f, which checks a transaction of the given size, when the client in ctx has its turn. f must not wait for
 // the loop or the network.
-func (n *Node) inTurn(ctx context.Context, size int, f func() error) error {
+func (in *intake) inTurn(ctx context.Context, size int, f func() error) error {
 	client := share.ClientOf(ctx)
 	if size > smallTransaction {
 		client += " large"
 	}
-	return n.turns.checks.Do(ctx, client, f)
+	return in.turns.Do(ctx, client, f)
 }
 
 // sizeOf returns the approximate size of a transaction in bytes.
@@ -46,10 +42,38 @@ func sizeOf(tx *ledger.Parsed) int {
 }
 
 // parseInTurn parses a transaction for the ledger when the client in ctx has its turn.
-func (n *Node) parseInTurn(ctx context.Context, raw []byte) (tx *ledger.Parsed, err error) {
-	err = n.inTurn(ctx, len(raw), func() error {
-		tx, err = n.parsed.submission(raw)
+func (in *intake) parseInTurn(ctx context.Context, raw []byte) (tx *ledger.Parsed, err error) {
+	err = in.inTurn(ctx, len(raw), func() error {
+		tx, err = in.parsed.submission(raw)
 		return err
 	})
 	return tx, err
+}
+
+// onTip waits for a turn of the client in ctx, and runs check on the newest tip.
+//
+// The transaction may depend on the block that the loop is executing, because other members can have made that block
+// final already. So if check returns a *reason.Error, onTip waits for the loop, and checks once more if the tip is new.
+func (in *intake) onTip(ctx context.Context, tx *ledger.Parsed, check func(*tip) error) error {
+	var checked *state.State
+	var outcome error
+	attempt := func() error {
+		t, err := in.tips.acquire()
+		if err != nil {
+			return err
+		}
+		defer t.Release()
+		if t.ofHead != checked {
+			checked, outcome = t.ofHead, check(t)
+		}
+		return outcome
+	}
+	err := in.inTurn(ctx, sizeOf(tx), attempt)
+	if _, refused := errors.AsType[*reason.Error](err); !refused {
+		return err
+	}
+	if err := in.loop.await(ctx); err != nil {
+		return err
+	}
+	return in.inTurn(ctx, sizeOf(tx), attempt)
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"strconv"
 	"sync"
@@ -40,46 +41,45 @@ func (b *peerVersions) note(peer, rules string) {
 	b.rules[peer] = n
 }
 
-// reportedVersions returns the newest protocol version of this member and of each peer that reported one. The receiver
-// is nil in a single-member consortium.
-func (x *exchange) reportedVersions(self string) map[string]uint64 {
-	out := map[string]uint64{}
-	if x != nil {
-		x.versions.mu.Lock()
-		out = maps.Clone(x.versions.rules)
-		x.versions.mu.Unlock()
-	}
-	if out == nil {
-		out = map[string]uint64{}
-	}
-	out[self] = ledger.NewestProtocolVersion
+// reported returns the newest protocol version of this member and of each peer that reported one.
+func (b *peerVersions) reported(self string) map[string]uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	out := map[string]uint64{self: ledger.NewestProtocolVersion}
+	maps.Copy(out, b.rules)
 	return out
 }
 
-// checkUpgrade logs a warning when the newest executed block refers to a protocol version that this build does not
+// upgradeWatch follows the newest protocol version that the log mentions. It is not safe for concurrent use.
+type upgradeWatch struct {
+	log     *slog.Logger
+	upgrade state.Upgrade
+}
+
+// check logs a warning when the newest executed block refers to a protocol version that this build does not
 // support. The operator learns of it in time, because the proposal and the decision both precede the first block that
 // uses the version.
-func (n *Node) checkUpgrade(head *state.State) {
-	was := n.upgrade
-	n.upgrade = head.Upgrade()
-	if n.upgrade == was {
+func (w *upgradeWatch) check(head *state.State) {
+	was := w.upgrade
+	w.upgrade = head.Upgrade()
+	if w.upgrade == was {
 		return
 	}
-	switch u := n.unsupportedUpgrade(); {
+	switch u := w.unsupported(); {
 	case u == nil && was.Version > ledger.NewestProtocolVersion:
-		n.cfg.Log.Warn("an upgrade is no longer needed")
+		w.log.Warn("an upgrade is no longer needed")
 	case u == nil:
 	case u.Stage == state.StageOpen.String():
-		n.cfg.Log.Warn("a newer build may be needed", "why", u.Message)
+		w.log.Warn("a newer build may be needed", "why", u.Message)
 	default:
-		n.cfg.Log.Error("A NEWER BUILD IS NEEDED", "why", u.Message)
+		w.log.Error("A NEWER BUILD IS NEEDED", "why", u.Message)
 	}
 }
 
-// unsupportedUpgrade returns the proposed or active protocol version that this build does not support, or nil if there
-// is none. It runs on the loop.
-func (n *Node) unsupportedUpgrade() *wire.Upgrade {
-	s := n.upgrade
+// unsupported returns the proposed or active protocol version that this build does not support, or nil if there
+// is none.
+func (w *upgradeWatch) unsupported() *wire.Upgrade {
+	s := w.upgrade
 	if s.Version <= ledger.NewestProtocolVersion {
 		return nil
 	}

@@ -60,7 +60,7 @@ func (w *withholdingLeader) Assemble(ctx context.Context, prev order.Ref, view u
 
 // startWithholding opens a single member with a withholdingLeader and a manual clock. The caller closes the node, and
 // can reopen it with cfg.
-func startWithholding(t *testing.T) (c *ledgertest.Consortium, clock *ledgertest.Clock, leader *withholdingLeader, n *node.Node, cfg node.Config) {
+func startWithholding(t *testing.T) (c *ledgertest.Consortium, clock *ledgertest.Clock, leader *withholdingLeader, n *node.Member, cfg node.Config) {
 	t.Helper()
 	c = ledgertest.Bootstrap(18, 1)
 	mem := vfs.NewMem()
@@ -239,7 +239,7 @@ func runRedundantRevocation(t *testing.T, why uint64) {
 
 // ocspQuery returns a function that requests a certificate's status from a responder at the node. The responder treats
 // a state as stale after one minute.
-func ocspQuery(t *testing.T, c *ledgertest.Consortium, n *node.Node, clock *ledgertest.Clock, der []byte) func() string {
+func ocspQuery(t *testing.T, c *ledgertest.Consortium, n *node.Member, clock *ledgertest.Clock, der []byte) func() string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // x/crypto/ocsp does not support Ed25519
 	if err != nil {

@@ -44,7 +44,7 @@ type Cluster struct {
 	dir       string
 	begin     time.Time
 	mu        sync.Mutex // guards nodes
-	nodes     map[string]*node.Node
+	nodes     map[string]*node.Member
 	relays    map[string]*Relay
 	signed    map[string]*signings // what each member has signed, even before a wipe
 	skew      map[string]*atomic.Int64
@@ -66,7 +66,7 @@ func NewGovernedCluster(t testing.TB, seed uint64, n int, spare ...string) *Clus
 
 func newCluster(t testing.TB, genesis *ledgertest.Consortium, spare []string) *Cluster {
 	t.Helper()
-	c := &Cluster{Heartbeat: 200 * time.Millisecond, C: genesis, t: t, spare: spare, dir: t.TempDir(), begin: time.Now(), nodes: map[string]*node.Node{}, relays: map[string]*Relay{}, signed: map[string]*signings{},
+	c := &Cluster{Heartbeat: 200 * time.Millisecond, C: genesis, t: t, spare: spare, dir: t.TempDir(), begin: time.Now(), nodes: map[string]*node.Member{}, relays: map[string]*Relay{}, signed: map[string]*signings{},
 		skew: map[string]*atomic.Int64{}}
 	for _, name := range c.Names() {
 		p, err := NewRelay()
@@ -153,7 +153,7 @@ func (c *Cluster) Start(names ...string) {
 // admitted.
 func (c *Cluster) Begin(ctx context.Context, names ...string) {
 	c.t.Helper()
-	opened, errs := make([]*node.Node, len(names)), make([]error, len(names))
+	opened, errs := make([]*node.Member, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() { opened[i], errs[i] = c.open(ctx, name) })
@@ -189,7 +189,7 @@ func (c *Cluster) Refused(ctx context.Context, name string) error {
 	return err
 }
 
-func (c *Cluster) open(ctx context.Context, name string) (*node.Node, error) {
+func (c *Cluster) open(ctx context.Context, name string) (*node.Member, error) {
 	cfg := c.config(name)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -251,14 +251,14 @@ func (c *Cluster) Save(name string) (restore func()) {
 }
 
 // Node returns a member's node, or nil if it is stopped.
-func (c *Cluster) Node(name string) *node.Node {
+func (c *Cluster) Node(name string) *node.Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[name]
 }
 
 // setNode records a member's running node. A nil node marks the member as stopped.
-func (c *Cluster) setNode(name string, n *node.Node) {
+func (c *Cluster) setNode(name string, n *node.Member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.nodes[name] = n; n == nil {

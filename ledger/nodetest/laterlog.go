@@ -17,7 +17,7 @@ import (
 // again under that log's number, as members do when a log begins. It does not run the recovery protocol. If Number is
 // 0, it changes nothing.
 type LaterLog struct {
-	*node.Node
+	*node.Member
 	C      *ledgertest.Consortium
 	Number uint64
 }
@@ -49,7 +49,7 @@ func (l *LaterLog) proof(raw []byte, err error) ([]byte, error) {
 
 // Head implements record.Reader.
 func (l *LaterLog) Head(ctx context.Context) (ledger.Head, error) {
-	h, err := l.Node.Head(ctx)
+	h, err := l.Member.Head(ctx)
 	if err != nil {
 		return h, err
 	}
@@ -60,27 +60,27 @@ func (l *LaterLog) Head(ctx context.Context) (ledger.Head, error) {
 
 // Receipt implements record.Reader.
 func (l *LaterLog) Receipt(ctx context.Context, index uint64) ([]byte, error) {
-	return l.proof(l.Node.Receipt(ctx, index))
+	return l.proof(l.Member.Receipt(ctx, index))
 }
 
 // Status implements record.Reader.
 func (l *LaterLog) Status(ctx context.Context, index uint64) (ledger.StatusAnswer, error) {
-	a, err := l.Node.Status(ctx, index)
+	a, err := l.Member.Status(ctx, index)
 	a.Proof, err = l.proof(a.Proof, err)
 	return a, err
 }
 
 // Epoch implements api.Epochs.
-func (l *LaterLog) Epoch(ctx context.Context) ([]byte, error) { return l.proof(l.Node.Epoch(ctx)) }
+func (l *LaterLog) Epoch(ctx context.Context) ([]byte, error) { return l.proof(l.Member.Epoch(ctx)) }
 
 // Snapshot implements api.Epochs.
 func (l *LaterLog) Snapshot(ctx context.Context) ([]byte, error) {
-	return l.snapshot(l.Node.Snapshot(ctx))
+	return l.snapshot(l.Member.Snapshot(ctx))
 }
 
 // SnapshotUpdate implements api.Epochs.
 func (l *LaterLog) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) {
-	return l.snapshot(l.Node.SnapshotUpdate(ctx, size))
+	return l.snapshot(l.Member.SnapshotUpdate(ctx, size))
 }
 
 func (l *LaterLog) snapshot(file []byte, err error) ([]byte, error) {

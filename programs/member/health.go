@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
@@ -31,8 +30,8 @@ const healthCacheTime = 100 * time.Millisecond
 
 // progress is how far a node has got in starting.
 type progress struct {
-	network *peer.Network  // nil at first, and for a node without peers
-	node    *node.Node     // nil until the node is open; it then waits for its first quorum
+	network *peer.Network  // nil at first, and for a replica
+	node    Node           // nil until the node is open; it then waits for its first quorum
 	serving bool           // the node serves clients
 	row     *ledger.Member // this member's entry in the current member set; nil until it serves, and at a replica
 }
@@ -57,7 +56,7 @@ func newNodeStatus(cfg MemberConfig, channel *Channel) *nodeStatus {
 }
 
 // running returns the node, or nil if it does not serve clients yet.
-func (s *nodeStatus) running() *node.Node {
+func (s *nodeStatus) running() Node {
 	if p := s.progress.Load(); p.serving {
 		return p.node
 	}

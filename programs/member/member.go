@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -53,14 +54,28 @@ type MemberConfig struct {
 	Log         *slog.Logger
 }
 
+// A Node is a [node.Member] or a [node.Replica].
+type Node interface {
+	record.Reader
+	api.Contracts
+	api.Epochs
+	api.Sealed
+	Changed() <-chan struct{}
+	Health(context.Context) (wire.Health, error)
+	Ready(context.Context) error
+	Failure(context.Context) error
+	Close() error
+}
+
 // A Member is a running member or replica of one channel, with its node and the HTTP server for clients.
 type Member struct {
 	Name   string
-	Node   *node.Node
+	Node   Node
 	URL    string         // base URL for clients
 	Daemon *daemon.Daemon // the client listener and the monitor; it fails with the node
 
 	cfg     MemberConfig
+	signing *node.Member // the same as Node; nil for a replica
 	channel *Channel
 	status  *nodeStatus
 	routes  atomic.Pointer[routes] // nil until the node serves clients
@@ -113,8 +128,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, err error) {
 	nc = node.Config{FS: vfs.Default, Dir: cfg.Data, Engines: policies.NewEngines(), Genesis: cfg.GenesisBlock,
 		Now: cfg.Now, Log: cfg.Log}
-	if r := cfg.replica; r != nil {
-		nc.Replica = &node.ReplicaConfig{Trust: r.policy.Client(), Follow: r.follow}
+	if cfg.replica != nil {
 		return nc, nil
 	}
 	keys, next := cfg.Keys, cfg.Keys.more
@@ -138,7 +152,14 @@ func (m *Member) openNode(ctx context.Context) error {
 		return err
 	}
 	m.status.progress.Store(&progress{network: nc.Network})
-	n, err := node.Open(ctx, nc)
+	var n Node
+	if r := m.cfg.replica; r != nil {
+		r.Replica, err = node.OpenReplica(nc, node.ReplicaConfig{Trust: r.policy.Client(), Follow: r.follow})
+		n = r.Replica
+	} else {
+		m.signing, err = node.Open(ctx, nc)
+		n = m.signing
+	}
 	if err != nil {
 		return err
 	}
@@ -150,8 +171,8 @@ func (m *Member) openNode(ctx context.Context) error {
 // serve starts to serve clients, and starts the background tasks.
 func (m *Member) serve(ctx context.Context) (err error) {
 	var row *ledger.Member
-	if r := m.cfg.replica; r != nil {
-		r.Node, err = m.Node, m.cfg.Keys.checkNotMembers(ctx, m.Node)
+	if m.cfg.replica != nil {
+		err = m.cfg.Keys.checkNotMembers(ctx, m.Node)
 	} else {
 		row, err = awaitRow(ctx, m.Node, m.Name)
 	}
@@ -200,7 +221,7 @@ func (m *Member) followResponderKey(ctx context.Context, spki []byte) {
 }
 
 // awaitRow waits until the current member set contains the named member, and returns its entry.
-func awaitRow(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
+func awaitRow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 	for {
 		changed := n.Changed()
 		if m, err := rowNow(ctx, n, name); err != nil || m != nil {
@@ -215,7 +236,7 @@ func awaitRow(ctx context.Context, n *node.Node, name string) (*ledger.Member, e
 }
 
 // rowNow returns a member's entry in the current member set, or nil if it has none.
-func rowNow(ctx context.Context, n *node.Node, name string) (*ledger.Member, error) {
+func rowNow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 	for rec, err := range n.Records(ctx, record.KindChannel, nil, nil) {
 		var ch record.Channel
 		if err == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -63,7 +62,7 @@ func (m *Member) readRegistry(ctx context.Context) (r registry) {
 }
 
 // read adds the items of the channel. It leaves out what has expired or is revoked, because that stays on the ledger.
-func (r *registry) read(ctx context.Context, reader *node.Node, channel string, now time.Time) error {
+func (r *registry) read(ctx context.Context, reader Node, channel string, now time.Time) error {
 	get, orgs := record.GetterOf(ctx, reader), map[ledger.OrgID]*record.Org{}
 	name := func(org *record.Org) string { return channel + "/" + org.Name }
 	add := func(quotas []daemon.Quota, err error) error {

@@ -46,5 +46,5 @@ func (m *Member) relayFrom(ctx context.Context, main record.Reader) error {
 	if err != nil {
 		return err
 	}
-	return relay.Round(ctx, main, m.Node, signer, m.cfg.Now())
+	return relay.Round(ctx, main, m.signing, signer, m.cfg.Now())
 }

@@ -32,11 +32,11 @@ const resultWait = 10 * time.Second
 // A replica connects a node without member keys to the nodes that it follows. It implements [ledger.Submitter]
 // and api.Settler.
 type replica struct {
-	*node.Node // set before the replica serves clients
-	policy     *trustpolicy.Keeper
-	forwards   int // see ReplicaConfig
-	data       string
-	log        *slog.Logger
+	*node.Replica // set before the replica serves clients
+	policy        *trustpolicy.Keeper
+	forwards      int // see ReplicaConfig
+	data          string
+	log           *slog.Logger
 
 	follower   atomic.Pointer[follow.Follower]
 	forwarding sync.Map // the hashes of the requests that are being forwarded

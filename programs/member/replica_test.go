@@ -30,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
@@ -215,7 +216,7 @@ func testReplicaForgeries(t *testing.T, n *devnettest.Net) {
 		}
 	}
 	forged.Store(nil)
-	if err := misled.Node.Reached(t.Context(), before.Size+1); err != nil {
+	if err := misled.Node.(*node.Replica).Reached(t.Context(), before.Size+1); err != nil {
 		t.Error(err)
 	}
 }
@@ -225,7 +226,7 @@ func testReplicaOldState(t *testing.T, n *devnettest.Net) {
 	first := startReplica(t, n, n.Nodes...)
 	r := startReplica(t, n, first.URL)
 	dryRun := ledgertest.Bootstrap(1, 1).Tx(time.Now(), ledgertest.TxOptions{Purpose: ledger.ForDryRun}, [][]byte{ledgertest.Publish(device.DER)}, "acme-cells/line")
-	if _, err := r.Node.DryRun(t.Context(), dryRun); codeOf(err) != reason.WrongChannel || !r.health().OK {
+	if _, err := r.Node.(*node.Replica).DryRun(t.Context(), dryRun); codeOf(err) != reason.WrongChannel || !r.health().OK {
 		t.Fatalf("a current replica: %v, %+v", err, r.health())
 	}
 
@@ -235,7 +236,7 @@ func testReplicaOldState(t *testing.T, n *devnettest.Net) {
 	if cosigned := need(n.Client.Head(t.Context())).Time; answer.ThisUpdate.After(cosigned) || answer.NextUpdate.Sub(answer.ThisUpdate) != 15*time.Minute {
 		t.Errorf("the OCSP answer is for %v to %v, but the log was cosigned at %v", answer.ThisUpdate, answer.NextUpdate, cosigned)
 	}
-	if _, err := r.Node.DryRun(t.Context(), dryRun); codeOf(err) != reason.Busy {
+	if _, err := r.Node.(*node.Replica).DryRun(t.Context(), dryRun); codeOf(err) != reason.Busy {
 		t.Errorf("a dry run on an old state: %v", err)
 	}
 	lag := 0.0

@@ -121,14 +121,16 @@ func (m *Member) setRoutes(row *ledger.Member) error {
 func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 	n := m.Node
 	cfg := api.Config{
-		Channel: m.channel.Name, Reader: n, Submit: n, Epochs: n, Contracts: n, Sealed: n,
-		PostQuantum: n, Settler: n, Changed: n.Changed,
+		Channel: m.channel.Name, Reader: n, Epochs: n, Contracts: n, Sealed: n, Changed: n.Changed,
 		Delegations: &m.responder, OCSP: m.responder.describeStatus, Submissions: &m.submissions,
 		Capacity: m.capacity, Stopping: m.Daemon.Stopping().Done(), Now: m.cfg.Now, Logger: m.cfg.Log,
 	}
 	if r := m.cfg.replica; r != nil {
-		cfg.Submit, cfg.Settler, cfg.PostQuantum = r, r, nil
-	} else if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {
+		cfg.Submit, cfg.Settler = r, r
+		return api.New(cfg), nil
+	}
+	cfg.Submit, cfg.Settler, cfg.PostQuantum = m.signing, m.signing, m.signing
+	if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {
 		return nil, err
 	}
 	return api.New(cfg), nil

@@ -55,7 +55,7 @@ func newConsortiumDir(t *testing.T) string {
 	return dir
 }
 
-func openMember(t *testing.T, dir string) *node.Node {
+func openMember(t *testing.T, dir string) *node.Member {
 	t.Helper()
 	genesis, err := os.ReadFile(filepath.Join(dir, bootstrap.GenesisName))
 	if err != nil {

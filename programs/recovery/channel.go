@@ -48,7 +48,7 @@ func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Reb
 	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Engines: policies.NewEngines(),
 		Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
 	if c.replica {
-		cfg.Rejoin, cfg.Replica = false, &node.ReplicaConfig{}
+		cfg.Rejoin, cfg.ForReplica = false, true
 	}
 	return node.Rebuild(ctx, cfg, s.note, s.bundles)
 }

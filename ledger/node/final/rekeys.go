@@ -1,4 +1,4 @@
-package node
+package final
 
 import (
 	"slices"
@@ -18,7 +18,7 @@ const keptRekeys = 1024
 // noteRekeys adds the bodies of refused rekeys to the batch. The log has only their digests, and a body cannot be
 // rebuilt from its certificate because it also has a proof of possession. Blocks obtained by catching up have no
 // bodies.
-func (s *store) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
+func (s *index) noteRekeys(b *pebble.Batch, blocks []*commit.Pending) error {
 	var fresh []record.Record
 	for _, p := range blocks {
 		if p.Block != nil {

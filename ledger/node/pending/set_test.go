@@ -1,4 +1,4 @@
-package node
+package pending
 
 import (
 	"errors"
@@ -14,33 +14,33 @@ import (
 // TestFirstRevocation checks that a revocation counts as the first unless another pending revocation already covers its
 // target.
 func TestFirstRevocation(t *testing.T) {
-	var h pendingRevocations
+	var h set
 	bulkRevoke := func(target byte, from uint64) []ledger.BulkRevocation {
 		return []ledger.BulkRevocation{{Target: []byte{target}, From: from}}
 	}
-	named, off := &pendingRevocation{id: ledger.Hash{1}, indexes: []uint64{7, 8}}, &pendingRevocation{id: ledger.Hash{2}, bulk: bulkRevoke(5, 100)}
+	named, off := &Revocation{ID: ledger.Hash{1}, Indexes: []uint64{7, 8}}, &Revocation{ID: ledger.Hash{2}, bulk: bulkRevoke(5, 100)}
 	first := func(name string, id ledger.Hash, indexes []uint64, bulk []ledger.BulkRevocation, want bool) {
 		t.Helper()
 		if got := h.first(id, indexes, bulk); got != want {
 			t.Errorf("%s: first = %v", name, got)
 		}
 	}
-	first("certificates, nothing pending", named.id, named.indexes, nil, true)
-	first("bulk revocation, nothing pending", off.id, nil, off.bulk, true)
-	for _, x := range []*pendingRevocation{named, off} {
+	first("certificates, nothing pending", named.ID, named.Indexes, nil, true)
+	first("bulk revocation, nothing pending", off.ID, nil, off.bulk, true)
+	for _, x := range []*Revocation{named, off} {
 		if _, err := h.take(x); err != nil {
 			t.Fatal(err)
 		}
 	}
 	other := ledger.Hash{3}
-	first("the pending revocation itself", named.id, named.indexes, nil, true)
-	first("the pending bulk revocation itself", off.id, nil, off.bulk, true)
+	first("the pending revocation itself", named.ID, named.Indexes, nil, true)
+	first("the pending bulk revocation itself", off.ID, nil, off.bulk, true)
 	first("another certificate", other, []uint64{9}, nil, true)
 	first("a certificate with a pending revocation", other, []uint64{9, 8}, nil, false)
 	first("the same key from a later index", other, nil, bulkRevoke(5, 101), false)
 	first("the same key from an earlier index", other, nil, bulkRevoke(5, 99), true)
 	first("another key", other, nil, bulkRevoke(6, 100), true)
-	h.remove(off.id)
+	h.remove(off.ID)
 	first("the same key after the first is final", other, nil, bulkRevoke(5, 101), true)
 	if len(h.bulk) != 0 {
 		t.Errorf("%d targets remain without a bulk revocation", len(h.bulk))
@@ -50,18 +50,18 @@ func TestFirstRevocation(t *testing.T) {
 // TestPendingRevocationsAreBounded checks that large revocations cannot exhaust a node's memory, and that removing one
 // makes room.
 func TestPendingRevocationsAreBounded(t *testing.T) {
-	var h pendingRevocations
+	var h set
 	raw, bytes := make([]byte, ledger.MaxSubmission), 0
 	id := func(i int) ledger.Hash { return ledger.Hash{byte(i), byte(i >> 8), 1} }
 	for i := range maxPending {
-		if _, err := h.take(&pendingRevocation{id: id(i), raw: raw, indexes: []uint64{7}}); err == nil {
+		if _, err := h.take(&Revocation{ID: id(i), raw: raw, Indexes: []uint64{7}}); err == nil {
 			bytes += len(raw)
 		}
 	}
 	if bytes == 0 || bytes > 64<<20 {
 		t.Errorf("%d MiB are pending", bytes>>20)
 	}
-	next := &pendingRevocation{id: id(maxPending), raw: raw, indexes: []uint64{7}}
+	next := &Revocation{ID: id(maxPending), raw: raw, Indexes: []uint64{7}}
 	if _, err := h.take(next); !errors.Is(err, ledger.ErrBusy) {
 		t.Errorf("got %v, want ErrBusy", err)
 	}
@@ -74,11 +74,11 @@ func TestPendingRevocationsAreBounded(t *testing.T) {
 // TestPendingRevocationsFitInFewBlocks checks that small revocations cannot queue for longer than large ones by
 // declaring much weight. The members would blame the leader for the wait.
 func TestPendingRevocationsFitInFewBlocks(t *testing.T) {
-	var h pendingRevocations
+	var h set
 	var weight uint64
 	for i := range maxPending {
-		x := &pendingRevocation{id: ledger.Hash{byte(i), byte(i >> 8)}, raw: make([]byte, 300),
-			weight: ledger.MaxWeight, shares: []ledger.Hash{{1}}}
+		x := &Revocation{ID: ledger.Hash{byte(i), byte(i >> 8)}, raw: make([]byte, 300),
+			weight: ledger.MaxWeight, Shares: []ledger.Hash{{1}}}
 		if _, err := h.take(x); err == nil {
 			weight += x.weight
 		}
@@ -102,17 +102,17 @@ func TestPendingRevocationsPerKey(t *testing.T) {
 	one, other := ledger.Hash{1}, ledger.Hash{2}
 	for _, c := range []struct {
 		name  string
-		each  pendingRevocation
+		each  Revocation
 		count int
 	}{
-		{"transactions", pendingRevocation{}, maxPending / 4},
-		{"bytes", pendingRevocation{raw: make([]byte, 1<<18)}, maxPendingBytes / 4 >> 18},
-		{"leaves", pendingRevocation{indexes: make([]uint64, layout.MaxPendingIndexes)}, 1},
+		{"transactions", Revocation{}, maxPending / 4},
+		{"bytes", Revocation{raw: make([]byte, 1<<18)}, maxPendingBytes / 4 >> 18},
+		{"leaves", Revocation{Indexes: make([]uint64, layout.MaxPendingIndexes)}, 1},
 	} {
-		var h pendingRevocations
+		var h set
 		take := func(i int, signers ...ledger.Hash) error {
 			x := c.each
-			x.id, x.shares = ledger.Hash{byte(i), byte(i >> 8)}, signers
+			x.ID, x.Shares = ledger.Hash{byte(i), byte(i >> 8)}, signers
 			_, err := h.take(&x)
 			return err
 		}
@@ -156,7 +156,7 @@ func TestLeaderBlame(t *testing.T) {
 		"nobody":                        {"--------------------", 1000, false},
 	} {
 		var seen leaderTime
-		var waits *pendingRevocation
+		var waits *Revocation
 		most := time.Duration(0)
 		for i, leader := range strings.Split(c.leaders, "") {
 			if leader == "-" {
@@ -165,7 +165,7 @@ func TestLeaderBlame(t *testing.T) {
 			now := at.Add(time.Duration(i) * time.Second)
 			seen.tick(now, leader)
 			if i%c.decided == 0 {
-				waits = &pendingRevocation{ready: now, led: seen.total}
+				waits = &Revocation{ready: now, led: seen.total}
 			}
 			most = max(most, seen.withheld(waits))
 		}
@@ -180,7 +180,7 @@ func TestLeaderBlame(t *testing.T) {
 func TestLeaderBlameWithPartialProgress(t *testing.T) {
 	var seen leaderTime
 	now, most := time.Unix(1000, 0), time.Duration(0)
-	var waiting []*pendingRevocation
+	var waiting []*Revocation
 	for i := range 60 {
 		now = now.Add(time.Second)
 		leader := "a"
@@ -189,7 +189,7 @@ func TestLeaderBlameWithPartialProgress(t *testing.T) {
 		}
 		seen.tick(now, leader)
 		if i < 8 {
-			waiting = append(waiting, &pendingRevocation{ready: now, led: seen.total}) // the last one is withheld
+			waiting = append(waiting, &Revocation{ready: now, led: seen.total}) // the last one is withheld
 		}
 		if i%9 == 0 && len(waiting) > 1 {
 			waiting = waiting[1:]
@@ -206,7 +206,7 @@ func TestLeaderBlameWithPartialProgress(t *testing.T) {
 func TestLeaderBlameExcludesOtherTime(t *testing.T) {
 	at := time.Unix(1000, 0)
 	var seen leaderTime
-	x := &pendingRevocation{ready: at}
+	x := &Revocation{ready: at}
 	seen.tick(at, "a")
 	seen.tick(at.Add(30*time.Second), "b")
 	if got := seen.withheld(x); got != 0 {

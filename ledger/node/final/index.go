@@ -1,4 +1,4 @@
-package node
+package final
 
 import (
 	"bytes"
@@ -22,8 +22,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// store is the index, a Pebble database with the records of the final state.
-type store struct{ db *pebble.DB }
+// index is a Pebble database with the records of the final state.
+type index struct{ db *pebble.DB }
 
 // Most keys are hashes, so each compaction rewrites all existing data. These settings delay compaction until there is
 // much to merge. The extra tables cost little, because the state's filter avoids reads for unpublished keys and other
@@ -46,7 +46,7 @@ const (
 // certificates. Pebble also charges the memtables to the cache.
 const indexCache = 192 << 20
 
-func openStore(fsys vfs.FS, dir string, log *slog.Logger) (*store, error) {
+func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 	cache := pebble.NewCache(indexCache)
 	defer cache.Unref() // the database holds its own reference
 	o := &pebble.Options{Cache: cache, FS: fsys, Logger: pebbleLog{log}, MemTableSize: memTable, FormatMajorVersion: pebble.FormatNewest,
@@ -59,17 +59,17 @@ func openStore(fsys vfs.FS, dir string, log *slog.Logger) (*store, error) {
 	}
 	// Records are mostly hashes. Compression would save only a seventh of the space, which is not worth the CPU time.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
-	db, err := openIndex(path.Join(dir, layout.Index), o, log)
+	db, err := openPebble(path.Join(dir, layout.Index), o, log)
 	if err != nil {
 		return nil, fmt.Errorf("opening the index: %w", err)
 	}
-	return &store{db}, nil
+	return &index{db}, nil
 }
 
-// openIndex opens the database, and fails on the first background error during opening. On a full disk, pebble.Open
+// openPebble opens the database, and fails on the first background error during opening. On a full disk, pebble.Open
 // would otherwise retry forever and could not be cancelled. After such a failure, Pebble's goroutines stay blocked and
 // the index stays locked until the process exits.
-func openIndex(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, error) {
+func openPebble(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, error) {
 	type opened struct {
 		db  *pebble.DB
 		err error
@@ -108,11 +108,7 @@ func (p pebbleLog) Errorf(f string, a ...any) { p.log.Error("index", "msg", fmt.
 // Fatalf panics. Pebble requires that it does not return.
 func (p pebbleLog) Fatalf(f string, a ...any) { panic(fmt.Errorf("the index failed: "+f, a...)) }
 
-type pebbleReader interface {
-	pebble.Reader
-}
-
-func get(r pebbleReader, key []byte) ([]byte, error) {
+func get(r pebble.Reader, key []byte) ([]byte, error) {
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, nil
@@ -124,14 +120,14 @@ func get(r pebbleReader, key []byte) ([]byte, error) {
 }
 
 // Get implements state.Store.
-func (s *store) Get(key []byte) ([]byte, error) { return get(s.db, key) }
+func (s *index) Get(key []byte) ([]byte, error) { return get(s.db, key) }
 
 // Records implements state.Loader.
-func (s *store) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
+func (s *index) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
 	return records(s.db, kind, prefix, nil)
 }
 
-func records(r pebbleReader, kind record.Kind, prefix, past []byte) iter.Seq2[record.Record, error] {
+func records(r pebble.Reader, kind record.Kind, prefix, past []byte) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if past == nil && isFullKey(kind, len(prefix)) {
 			// The prefix is a complete key, so at most one record matches. Get takes half the time of an iterator.
@@ -186,8 +182,8 @@ func after(prefix []byte) []byte {
 	return nil
 }
 
-// final reads the Final record. It returns nil if the store was never initialised.
-func (s *store) final() (*layout.Final, error) {
+// final reads the Final record. It returns nil if the index was never initialised.
+func (s *index) final() (*layout.Final, error) {
 	raw, err := s.Get([]byte(layout.FinalKey))
 	if err != nil || raw == nil {
 		return nil, err
@@ -196,7 +192,7 @@ func (s *store) final() (*layout.Final, error) {
 }
 
 // commit durably writes the blocks' records and the Final record in one batch.
-func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
+func (s *index) commit(blocks []*commit.Pending, f *layout.Final) error {
 	b := s.db.NewBatch()
 	defer b.Close()
 	for _, p := range blocks {
@@ -222,7 +218,7 @@ func (s *store) commit(blocks []*commit.Pending, f *layout.Final) error {
 
 // merge compacts all tables into one level, so that a lookup reads only one table. A restore leaves many overlapping
 // tables, and Pebble does not compact them until there are new writes. It takes about 4 µs per certificate.
-func (s *store) merge(ctx context.Context) error {
+func (s *index) merge(ctx context.Context) error {
 	if err := s.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
 		return fmt.Errorf("merging the index: %w", err)
 	}

@@ -1,4 +1,4 @@
-package node
+package final
 
 import (
 	"bufio"
@@ -28,36 +28,27 @@ const (
 )
 
 // Epoch returns the receipt of the newest epoch entry, which is the last entry under the newest checkpoint.
-func (n *Node) Epoch(ctx context.Context) ([]byte, error) {
-	v, err := n.viewFor(ctx)
+func (r *Reader) Epoch(ctx context.Context) ([]byte, error) {
+	v, err := r.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
-	return n.epoch(v)
-}
-
-func (n *Node) epoch(v *view) ([]byte, error) {
-	last := v.head.Size - 1
-	entry, err := n.entry(v, last)
-	if err != nil {
-		return nil, err
-	}
-	return n.prove(v, last, ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}))
+	defer v.Release()
+	return v.Epoch()
 }
 
 // Snapshot returns the status snapshot of the newest epoch (see docs/reference/formats/snapshots.md).
-func (n *Node) Snapshot(ctx context.Context) ([]byte, error) {
-	v, err := n.viewFor(ctx)
+func (r *Reader) Snapshot(ctx context.Context) ([]byte, error) {
+	v, err := r.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
-	proof, err := n.epoch(v)
+	defer v.Release()
+	proof, err := v.Epoch()
 	if err != nil {
 		return nil, err
 	}
-	chunks, err := n.compressed.of(ctx, v)
+	chunks, err := r.compressed.of(ctx, v)
 	if err != nil {
 		return nil, fmt.Errorf("compressing the status chunks: %w", err)
 	}
@@ -71,10 +62,10 @@ type compressedChunks struct {
 	body []byte
 }
 
-func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
+func (c *compressedChunks) of(ctx context.Context, v *View) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.body != nil && c.root == v.state.Chunks().Root() {
+	if c.body != nil && c.root == v.State.Chunks().Root() {
 		return c.body, nil
 	}
 	var body bytes.Buffer
@@ -97,32 +88,32 @@ func (c *compressedChunks) of(ctx context.Context, v *view) ([]byte, error) {
 		w.Write(rec.Value) // Writes to memory cannot fail.
 		written++
 	}
-	padTo(v.state.Chunks().Len())
+	padTo(v.State.Chunks().Len())
 	w.Flush()
 	zip.Close()
-	c.root, c.body = v.state.Chunks().Root(), body.Bytes()
+	c.root, c.body = v.State.Chunks().Root(), body.Bytes()
 	return c.body, nil
 }
 
 // SnapshotUpdate returns the update from the snapshot of the tree with size entries to the newest one. It returns
 // [ledger.ErrNotFound] if so much has changed that the reader should download a snapshot. If the node's own tree is
 // smaller, the update has only its epoch, from which the reader learns that.
-func (n *Node) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) {
-	v, err := n.viewFor(ctx)
+func (r *Reader) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) {
+	v, err := r.viewFor(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer v.release()
-	size = min(size, v.head.Size)
+	defer v.Release()
+	size = min(size, v.Head.Size)
 	changed, err := v.changedChunks(size)
 	if err != nil {
 		return nil, err
 	}
-	proof, err := n.epoch(v)
+	proof, err := v.Epoch()
 	if err != nil {
 		return nil, err
 	}
-	path, err := tlog.ConsistencyProof(n.tiles, size, v.head.Size)
+	path, err := tlog.ConsistencyProof(r.tiles, size, v.Head.Size)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +122,7 @@ func (n *Node) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error) 
 		body = append(body, h[:]...)
 	}
 	for _, number := range changed {
-		c, err := n.chunk(v, number)
+		c, err := v.chunk(number)
 		if err != nil {
 			return nil, fmt.Errorf("reading status chunk %d: %w", number, err)
 		}
@@ -168,14 +159,14 @@ func changedKey(size uint64) []byte {
 
 // changedChunks returns the numbers of the chunks that were added or written after the tree had size entries, in order. If size
 // lies within a part that the node fetched as a whole, that includes all chunks of that part.
-func (v *view) changedChunks(size uint64) ([]uint64, error) {
+func (v *View) changedChunks(size uint64) ([]uint64, error) {
 	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: changedKey(size + 1), UpperBound: after([]byte(layout.ChangedPrefix))})
 	if err != nil {
 		return nil, fmt.Errorf("reading the changed status chunks: %w", err)
 	}
 	defer it.Close()
 	changed, read := map[uint64]bool{}, 0
-	for number := ledger.Chunks(max(size, 1) - 1); number < v.state.Chunks().Len(); number++ { // No status may be set in a new chunk.
+	for number := ledger.Chunks(max(size, 1) - 1); number < v.State.Chunks().Len(); number++ { // No status may be set in a new chunk.
 		if changed[number] = true; len(changed) > maxUpdateChunks {
 			return nil, ledger.ErrNotFound
 		}

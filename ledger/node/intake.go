@@ -8,19 +8,43 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/node/pending"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-var _ ledger.Submitter = (*Node)(nil)
+// intake checks the transactions of clients and peers, passes them to the orderer, and waits for their results. It runs
+// beside the loop, and is safe for concurrent use.
+type intake struct {
+	cfg         *Config
+	store       *final.Store
+	loop        *loop
+	tasks       *tasks
+	tips        *tips
+	facts       *factCache
+	parsed      *parseCache
+	pause       *callPause
+	idle        *idleWatch
+	revocations *pending.Revocations
+	waiters     *waiters
+	failure     *failure
+	peers       *peers
+	ordering    *ordering
+	driver      *driver
 
-// Submit implements ledger.Submitter: steps 1 and 9 of the commit path.
-func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
+	turns   *share.Turns
+	limiter *limiter
+}
+
+// submit performs steps 1 and 9 of the commit path.
+func (in *intake) submit(ctx context.Context, submission []byte) (ledger.Result, error) {
 	var tx *ledger.Parsed
-	err := n.inTurn(ctx, len(submission), func() (err error) {
-		if tx, err = n.parsed.submission(submission); err != nil || !ledger.Revokes(tx) || urgent(tx) {
+	err := in.inTurn(ctx, len(submission), func() (err error) {
+		if tx, err = in.parsed.submission(submission); err != nil || !ledger.Revokes(tx) || urgent(tx) {
 			return err
 		}
 		return reason.New(reason.TooLarge, "the transaction mixes revocations with other operations and has "+
@@ -29,8 +53,8 @@ func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, er
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	res, err := n.submitAndWait(ctx, tx, submission)
-	if _, refused := errors.AsType[*reason.Error](err); err != nil && !refused && n.revocations.visible(tx.ID) {
+	res, err := in.submitAndWait(ctx, tx, submission)
+	if _, refused := errors.AsType[*reason.Error](err); err != nil && !refused && in.revocations.Visible(tx.ID) {
 		if gone := ctx.Err(); gone != nil {
 			return ledger.Result{}, fmt.Errorf("%w: %w", ledger.ErrRevocationPending, gone)
 		}
@@ -41,28 +65,28 @@ func (n *Node) Submit(ctx context.Context, submission []byte) (ledger.Result, er
 }
 
 // submitAndWait records tx as pending if it is a revocation, submits it to the orderer, and waits for the final result.
-func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission []byte) (ledger.Result, error) {
+func (in *intake) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission []byte) (ledger.Result, error) {
 	// Register before looking up the result, so that a result that becomes final in between is not missed.
-	wait := n.wait(tx.ID)
-	defer n.forget(tx.ID, wait)
-	if done, err := n.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
+	wait := in.waiters.wait(tx.ID)
+	defer in.waiters.forget(tx.ID, wait)
+	if done, err := in.store.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
 		return done, err
 	}
-	if err := n.accept(ctx, tx); err != nil {
+	if err := in.accept(ctx, tx); err != nil {
 		return ledger.Result{}, err
 	}
-	n.markValid(tx.ID)
-	switch x, err := n.addRevocation(ctx, tx, submission); {
+	in.waiters.markValid(tx.ID)
+	switch x, err := in.addRevocation(ctx, tx, submission); {
 	case err != nil:
 		return ledger.Result{}, err
 	case x != nil:
-		n.broadcastRevocation(submission) // the peers write their copies in parallel
-		if err := n.persistRevocation(ctx, x); err != nil {
+		in.peers.broadcastRevocation(submission) // the peers write their copies in parallel
+		if err := in.persistRevocation(ctx, x); err != nil {
 			return ledger.Result{}, err
 		}
 	}
-	leader := n.leaderView()
-	if err := n.submitToOrderer(ctx, tx, submission); err != nil {
+	leader := in.ordering.leaderView()
+	if err := in.submitToOrderer(ctx, tx, submission); err != nil {
 		return ledger.Result{}, err
 	}
 	// Vary the period by transaction, so that no periodic event coincides with every attempt.
@@ -74,9 +98,9 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 			return a.result, a.err
 		case <-again.C:
 			// The leader may have changed or lost the transaction. Only a block shows that a leader has accepted it.
-			if now := n.leaderView(); now != leader || rounds%resubmit == 0 {
+			if now := in.ordering.leaderView(); now != leader || rounds%resubmit == 0 {
 				leader = now
-				if why, refused := errors.AsType[*reason.Error](n.submitToOrderer(ctx, tx, submission)); refused {
+				if why, refused := errors.AsType[*reason.Error](in.submitToOrderer(ctx, tx, submission)); refused {
 					return ledger.Result{}, why
 				}
 			}
@@ -86,20 +110,68 @@ func (n *Node) submitAndWait(ctx context.Context, tx *ledger.Parsed, submission 
 	}
 }
 
+// addRevocation records tx as a pending revocation if the ledger would accept it. It returns nil if tx revokes nothing
+// or is already pending, and ledger.ErrBusy if a limit is reached. Readers see the revocation once persistRevocation
+// has written it.
+func (in *intake) addRevocation(ctx context.Context, tx *ledger.Parsed, raw []byte) (*pending.Revocation, error) {
+	if !ledger.Revokes(tx) {
+		return nil, nil
+	}
+	var x *pending.Revocation
+	err := in.onTip(ctx, tx, func(t *tip) (err error) {
+		head := t.headState(context.WithoutCancel(ctx)) // The check completes even if the client has gone.
+		if x, err = in.revocations.Examine(head, tx, raw); err == nil {
+			x, err = in.revocations.Take(x)
+		}
+		return err
+	})
+	if _, refused := errors.AsType[*reason.Error](err); refused {
+		return nil, nil // it is already committed, or revokes nothing
+	}
+	// The loop removes a revocation after it has published the result. It may have done so just before Take.
+	if x != nil && in.revocations.Decided(tx.ID) {
+		in.revocations.Remove(tx.ID)
+		return nil, nil
+	}
+	return x, err
+}
+
+// persistRevocation writes a pending revocation to disk, and so shows it to readers. The write continues even if ctx
+// ends.
+func (in *intake) persistRevocation(ctx context.Context, x *pending.Revocation) error {
+	done := make(chan error, 1)
+	write := func() {
+		err := in.revocations.Write(x)
+		if err != nil {
+			err = fmt.Errorf("%w: %w", ledger.ErrStopping, in.failure.fail(err))
+		}
+		done <- err
+	}
+	if !in.tasks.start(write) {
+		return ledger.ErrStopping
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("storing a pending revocation: %w", ctx.Err())
+	}
+}
+
 // submitToOrderer passes a transaction to the orderer. If the leader refuses it, this node checks it again and returns
 // only its own result. The leader may be dishonest, or one of the two may be behind, so the client keeps waiting unless
 // this node refuses it too.
-func (n *Node) submitToOrderer(ctx context.Context, tx *ledger.Parsed, submission []byte) error {
-	n.idle.note(overdue{from: n.cfg.Member, tx: tx, raw: submission}, n.cfg.Now())
-	err := n.engine().Submit(ctx, submission)
+func (in *intake) submitToOrderer(ctx context.Context, tx *ledger.Parsed, submission []byte) error {
+	in.idle.note(overdue{from: in.cfg.Member, tx: tx, raw: submission}, in.cfg.Now())
+	err := in.ordering.submit(ctx, submission)
 	switch why, refused := errors.AsType[*reason.Error](err); {
 	case err == nil:
 		return nil
 	case errors.Is(err, order.ErrBusy):
 		return fmt.Errorf("%w: %v", ledger.ErrBusy, err)
 	case refused:
-		n.cfg.Log.Debug("the leader refuses a transaction", "id", tx.ID, "why", why)
-		return n.accept(ctx, tx)
+		in.cfg.Log.Debug("the leader refuses a transaction", "id", tx.ID, "why", why)
+		return in.accept(ctx, tx)
 	}
 	return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
 }
@@ -109,56 +181,39 @@ const (
 	resubmit            = 8                      // leader checks after which the transaction is resubmitted anyway
 )
 
-// leaderView identifies a leader and its view (Raft term).
-type leaderView struct {
-	leader string
-	view   uint64
-}
-
-func (n *Node) leaderView() leaderView {
-	s := n.engine().Status()
-	return leaderView{s.Leader, s.View}
-}
-
 // accept rejects a transaction that would produce no log entry. Otherwise it verifies the signatures on all cores
 // before the transaction is queued.
-func (n *Node) accept(ctx context.Context, tx *ledger.Parsed) error {
-	return n.acceptFrom(ctx, tx, false)
+func (in *intake) accept(ctx context.Context, tx *ledger.Parsed) error {
+	return in.acceptFrom(ctx, tx, false)
 }
 
 // acceptFrom is like accept, for a transaction from a client or a peer.
-func (n *Node) acceptFrom(ctx context.Context, tx *ledger.Parsed, fromPeer bool) error {
+func (in *intake) acceptFrom(ctx context.Context, tx *ledger.Parsed, fromPeer bool) error {
 	var statement *ledger.CrashStatement
-	err := n.onTip(ctx, tx, func(t *tip) error {
+	err := in.onTip(ctx, tx, func(t *tip) error {
 		head := t.headState(ctx)
-		if err := cmp.Or(checkBulkRevocations(tx), n.checkRunning(t, head)); err != nil {
+		if err := cmp.Or(checkBulkRevocations(tx), in.checkRunning(t, head)); err != nil {
 			return err
 		}
 		statement = nil
 		switch a := ledger.CrashStatementOf(tx); {
 		case a != nil && a.Height > head.Channel().Height:
 			statement = a
-			return refusalOr(head.CheckStatementSignatures(tx, n.stateFacts()))
+			return refusalOr(head.CheckStatementSignatures(tx, in.facts.forState()))
 		case a == nil && t.haltedAt > 0 && !ledger.Revokes(tx):
-			return reason.New(reason.Halted, "%s halted at height %d", n.cfg.Member, t.haltedAt)
+			return reason.New(reason.Halted, "%s halted at height %d", in.cfg.Member, t.haltedAt)
 		}
-		return n.acceptable(head, tx, fromPeer)
+		return in.acceptable(head, tx, fromPeer)
 	})
 	if err != nil || statement == nil {
 		return err
 	}
-	_, err = onLoop(ctx, n, func() (struct{}, error) {
-		if statement.Height <= n.machine.Head().Channel().Height {
-			return struct{}{}, nil // the block has been executed meanwhile, so the next one decides
-		}
-		return struct{}{}, n.acceptStatement(tx, statement)
-	})
-	return err
+	return in.driver.takeStatement(ctx, tx, statement)
 }
 
 // checkRunning returns why this node accepts no transactions at all, or nil. head is the newest state of t.
-func (n *Node) checkRunning(t *tip, head *state.State) error {
-	if err := n.failed(); err != nil {
+func (in *intake) checkRunning(t *tip, head *state.State) error {
+	if err := in.failure.cause(); err != nil {
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
 	}
 	if t.divergence != nil {
@@ -171,8 +226,8 @@ func (n *Node) checkRunning(t *tip, head *state.State) error {
 }
 
 // checkRekeys returns ledger.ErrBusy if tx rekeys a device whose key has a pending revocation.
-func (n *Node) checkRekeys(tx *ledger.Parsed) error {
-	if n.revocations.rekeysRevokedKey(tx) {
+func (in *intake) checkRekeys(tx *ledger.Parsed) error {
+	if in.revocations.RekeysRevokedKey(tx) {
 		return fmt.Errorf("%w: the device's current key has a pending revocation", ledger.ErrBusy)
 	}
 	return nil
@@ -180,8 +235,8 @@ func (n *Node) checkRekeys(tx *ledger.Parsed) error {
 
 // acceptable returns why a transaction cannot be accepted after the state head. Otherwise it verifies the signatures of
 // the certificates, and returns nil.
-func (n *Node) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) error {
-	refusal, err := state.CheckTransaction(head, tx, n.now(head), n.stateFacts())
+func (in *intake) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) error {
+	refusal, err := state.CheckTransaction(head, tx, in.cfg.blockTime(head), in.facts.forState())
 	switch {
 	case err != nil:
 		return err
@@ -190,16 +245,16 @@ func (n *Node) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) e
 	case refusal != nil:
 		return refusal
 	}
-	if err := n.checkRekeys(tx); err != nil {
+	if err := in.checkRekeys(tx); err != nil {
 		return err
 	}
 	// If any signer is entitled, registered keys are not rate-limited.
 	answered := slices.ContainsFunc(tx.Tx.Signers, head.Entitled)
 	for _, id := range tx.Tx.Signers {
-		if answered && head.Registered(id) || memberRelays(head, tx, id) || n.keys.take(id, tx.ID, n.cfg.Now()) {
+		if answered && head.Registered(id) || memberRelays(head, tx, id) || in.limiter.take(id, tx.ID, in.cfg.Now()) {
 			continue
 		}
-		revoked, err := n.firstRevocation(head, tx)
+		revoked, err := in.revocations.First(head, tx)
 		if err != nil {
 			return err
 		}
@@ -209,7 +264,7 @@ func (n *Node) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) e
 	}
 	// A peer gets all that a block allows, because a member stops following a leader that refuses its pending revocation.
 	if !fromPeer {
-		if refusal, err = state.CheckAllowance(head, tx, n.now(head), n.stateFacts()); refusal != nil {
+		if refusal, err = state.CheckAllowance(head, tx, in.cfg.blockTime(head), in.facts.forState()); refusal != nil {
 			return refusal
 		}
 	}
@@ -217,89 +272,26 @@ func (n *Node) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool) e
 		return err
 	}
 	if urgent(tx) {
-		n.pause.note(tx.ID)
+		in.pause.note(tx.ID)
 	}
-	n.facts.warm(tx)
+	in.facts.warm(tx)
 	return nil
-}
-
-// now returns the time that a block proposed now would have.
-func (n *Node) now(head *state.State) ledger.Millis {
-	return max(ledger.MillisOf(n.cfg.Now()), head.Channel().Time+1)
-}
-
-func (n *Node) wait(id ledger.Hash) chan answer {
-	w := make(chan answer, 1)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	ws := n.waiters[id]
-	ws.to = append(ws.to, w)
-	n.waiters[id] = ws
-	return w
-}
-
-// markValid records that this node has accepted a transaction. Only then do its clients count as waiting for the log,
-// because anybody could otherwise have an idle log sealed.
-func (n *Node) markValid(id ledger.Hash) {
-	now := n.cfg.Now()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if ws, ok := n.waiters[id]; ok && ws.since.IsZero() {
-		ws.since = now
-		n.waiters[id] = ws
-	}
-}
-
-func (n *Node) forget(id ledger.Hash, w chan answer) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	ws := n.waiters[id]
-	ws.to = slices.DeleteFunc(ws.to, func(x chan answer) bool { return x == w })
-	if n.waiters[id] = ws; len(ws.to) == 0 {
-		delete(n.waiters, id)
-	}
-}
-
-// dropped answers the clients that wait for a transaction that was accepted and later refused. For example, it expired
-// in the pool or its signer lost the right to submit it.
-func (n *Node) dropped(id ledger.Hash, why *reason.Error) {
-	switch why.Code {
-	case reason.Replayed: // already applied; clients are answered when that block is final
-	case reason.BadSignature: // a forged copy with the same id; the waiting clients' signatures were verified
-	case reason.ExpiryTooFar: // the leader's clock is behind; a later block may include it
-	default:
-		n.answer(id, answer{err: why})
-	}
-}
-
-// classify returns a transaction's submitter, identified by its first key, and its lane in the pool. Revocations go to
-// the urgent lane. The node has parsed every accepted transaction before, so parsing cannot fail for one.
-func (p *parseCache) classify(raw []byte) (string, order.Lane) {
-	tx, err := p.submission(raw)
-	if err != nil {
-		return "", order.Normal
-	}
-	lane := order.Normal
-	if urgent(tx) {
-		lane = order.Urgent
-	}
-	return string(tx.Tx.Signers[0][:]), lane
 }
 
 // poolAccount returns the account that a transaction counts against in the pool: that of its signer's organisation in the
 // final state. Admins have a second account, so that stolen keys cannot crowd out their own revocation. Transactions whose
 // organisation is unknown share one account.
-func (n *Node) poolAccount(raw []byte) string {
-	tx, err := n.parsed.submission(raw)
+func (in *intake) poolAccount(raw []byte) string {
+	tx, err := in.parsed.submission(raw)
 	if err != nil {
 		return ""
 	}
-	v, err := n.acquire()
+	v, err := in.store.Acquire()
 	if err != nil {
 		return ""
 	}
-	defer v.release()
-	who, err := v.state.On(snapshot{context.Background(), v}).Sender(tx, n.now(v.state), n.facts)
+	defer v.Release()
+	who, err := v.State.On(v.Scanner(context.Background())).Sender(tx, in.cfg.blockTime(v.State), in.facts)
 	switch {
 	case err != nil || who.Org.IsZero():
 		return ""
@@ -341,4 +333,18 @@ func changesStatus(body []byte) bool {
 	}
 	_, _, err := ledger.ParseBody(body)
 	return err == nil
+}
+
+// checkOverdue returns why a leader need not order tx, or nil. It applies no limit that differs between members.
+func (in *intake) checkOverdue(ctx context.Context, tx *ledger.Parsed) error {
+	return in.onTip(ctx, tx, func(t *tip) error {
+		head := t.headState(ctx)
+		if err := in.checkRunning(t, head); err != nil {
+			return err
+		}
+		if err := refusalOr(state.CheckTransaction(head, tx, in.cfg.blockTime(head), in.facts.forState())); err != nil {
+			return err
+		}
+		return in.checkRekeys(tx)
+	})
 }

@@ -1,4 +1,4 @@
-package node
+package pending
 
 import (
 	"maps"
@@ -37,9 +37,28 @@ func (t *leaderTime) excuse(leader string) {
 }
 
 // withheld returns how long the current leader has led since x could be ordered.
-func (t *leaderTime) withheld(x *pendingRevocation) time.Duration {
+func (t *leaderTime) withheld(x *Revocation) time.Duration {
 	if x == nil || t.leader == "" {
 		return 0
 	}
 	return min(t.total[t.leader]-max(x.led[t.leader], t.excused[t.leader]), x.waited(t.last))
 }
+
+// TickLeader credits the time since its last call to the leader of that time. The argument is the current leader, or ""
+// if there is none. One goroutine must make all calls of TickLeader, Withheld and the two Excuse methods.
+func (r *Revocations) TickLeader(leader string) {
+	r.leaderTime.tick(r.cfg.Now(), leader)
+	r.led.Store(new(r.leaderTime))
+}
+
+// Withheld returns for how long the current leader has led while it could have ordered the oldest revocation.
+func (r *Revocations) Withheld() time.Duration {
+	_, oldest, _ := r.set.undecided(r.cfg.Now())
+	return r.leaderTime.withheld(oldest)
+}
+
+// Excuse forgets the time that counts against a leader.
+func (r *Revocations) Excuse(leader string) { r.leaderTime.excuse(leader) }
+
+// ExcuseAll forgets the time that counts against any leader.
+func (r *Revocations) ExcuseAll() { r.leaderTime.excused = r.leaderTime.total }

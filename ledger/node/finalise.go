@@ -1,0 +1,206 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/state"
+)
+
+// finalise writes final blocks to disk, publishes their checkpoint and answers the waiting clients (step 8 of the
+// commit path).
+func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
+	last := o.Blocks[len(o.Blocks)-1]
+	var entries [][]byte
+	var hashes []ledger.Hash
+	for _, p := range o.Blocks {
+		entries, hashes = append(entries, p.Entries...), append(hashes, p.Hashes...)
+	}
+	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); err != nil {
+		return nil, fmt.Errorf("writing height %d: %w", last.Block.Header.Height, err)
+	}
+	// A crash here leaves tile data beyond the size in the index. The node ignores it and later writes the same bytes.
+	note, err := d.keyring.note(o.Checkpoint, o.Cosigners, last.State)
+	if err != nil {
+		return nil, err
+	}
+	if last.Index > 0 {
+		d.finalIndex = last.Index
+	}
+	f := &layout.Final{Version: layout.FinalVersion, Height: last.Block.Header.Height, Size: o.Checkpoint.Size, Root: o.Checkpoint.Root, Index: d.finalIndex,
+		View: last.Block.Header.View, Header: last.Block.Hash, Checkpoint: note}
+	if err := d.noteUnsigned(last.State); err != nil {
+		return nil, err
+	}
+	if err := d.store.Commit(o.Blocks, f); err != nil {
+		return nil, fmt.Errorf("committing height %d: %w", f.Height, err)
+	}
+	d.setFinal(last.State)
+	// After a crash here, the node rewrites the checkpoint file from the index.
+	if err := d.publish(note, last.State); err != nil {
+		return nil, err
+	}
+	for _, p := range o.Blocks {
+		for _, tx := range p.Block.Txs {
+			d.facts.done(tx)
+			d.pause.final(tx.ID)
+		}
+		d.answerFinal(p)
+	}
+	d.wakeProposer()
+	return commit.Persisted{Height: f.Height}, nil
+}
+
+// setFinal records the last block in the index, which the orderer need not deliver again.
+func (d *driver) setFinal(st *state.State) {
+	ch := st.Channel()
+	d.last.Store(&order.Ordered{Ref: order.Ref{Height: ch.Height, Hash: ch.Header, View: ch.View}, Index: ch.Height})
+}
+
+// refresh publishes the final checkpoint with newer cosignatures. The index usually keeps the older ones, so a crash
+// loses only freshness, which the next cosignature restores.
+func (d *driver) refresh(o commit.Refresh) error {
+	st := d.machine.Final()
+	note, err := d.keyring.note(o.Checkpoint, o.Cosigners, st)
+	if err != nil {
+		return err
+	}
+	handover, err := changesMembers(st)
+	if err != nil {
+		return err
+	}
+	if handover || d.store.Origin() != o.Checkpoint.Origin {
+		// Three checkpoints must be durable. After the genesis checkpoint, the signer memory must exist. The first
+		// checkpoint of a new log has a new origin. At a membership change, other members may still need this member's
+		// cosignature after it has signed later checkpoints.
+		ch := st.Channel()
+		f := &layout.Final{Version: layout.FinalVersion, Height: ch.Height, Size: o.Checkpoint.Size, Root: o.Checkpoint.Root, Index: d.finalIndex, View: ch.View, Header: ch.Header, Checkpoint: note}
+		if err := d.noteUnsigned(st); err != nil {
+			return err
+		}
+		if err := d.store.Commit(nil, f); err != nil {
+			return err
+		}
+	}
+	return d.publish(note, st)
+}
+
+// answerFinal answers the clients that wait for the transactions of a final block (step 9).
+func (d *driver) answerFinal(p *commit.Pending) {
+	for _, r := range p.Results {
+		d.revocations.Remove(r.ID) // the result is now public
+		d.waiters.answer(r.ID, answer{result: r})
+	}
+	// A refused transaction stays pending, because the leader may have included a bad copy. retryPendingRevocations
+	// drops those that can no longer succeed.
+	for _, r := range p.Refused {
+		d.waiters.dropped(r.ID, r.Why)
+	}
+}
+
+// adopt applies a part to the final state and makes the result final. It writes nothing until the part is verified. It
+// runs on the loop.
+func (d *driver) adopt(src *source, p *part) error {
+	if err := d.failure.cause(); err != nil {
+		return err
+	}
+	if d.machine.Final() != p.from {
+		return nil // the final state advanced while the part was fetched
+	}
+	if why := d.machine.Divergence(); why != nil {
+		return fmt.Errorf("diverged: %w", why)
+	}
+	blocks, err := src.applyEntries(p)
+	if err != nil {
+		return err
+	}
+	last := blocks[len(blocks)-1].State
+	// If the part reaches this member's last cosignature, it must contain the tree that the member signed.
+	memory := d.machine.Memory()
+	if memory != nil && memory.Size <= last.Size() && !signedOn(*memory, p.from, blocks) {
+		d.machine.Diverge(fmt.Errorf("this member's signed root at size %d differs from the one that a quorum cosigned", memory.Size))
+		return errors.Join(d.machine.Divergence(), d.step(d.tick()))
+	}
+	if last.Size() == src.target.Size {
+		// The members may have changed since the checkpoint was first verified. Verify it against the new state too,
+		// because the node does so at its next start.
+		if _, err := final.Verify(src.note, last); err != nil {
+			return fmt.Errorf("verifying the peer's checkpoint: %w", err)
+		}
+		if src.note, err = final.StripForeignSignatures(src.note, last); err != nil {
+			return fmt.Errorf("verifying the peer's checkpoint: %w", err)
+		}
+	}
+	f := src.final(last)
+	d.minSignSize = max(d.minSignSize, src.target.Size) // sign nothing until the node has caught up
+	if err := d.noteUnsigned(last); err != nil {
+		return d.failure.fail(err)
+	}
+	if err := d.store.Persist(blocks, p.entries, f); err != nil {
+		return d.failure.fail(err)
+	}
+	// The orderer does not redeliver the blocks above the part, so they move from the old machine to the new one.
+	above := d.machine.Above(f.Height)
+	if err := d.openMachine(last, f, memory); err != nil {
+		return d.failure.fail(err)
+	}
+	d.cfg.Log.Info("caught up", "height", f.Height, "size", f.Size, "of", src.target.Size)
+	d.answerRecorded()
+	for _, next := range above {
+		if err := d.step(next); err != nil {
+			return err
+		}
+	}
+	return d.step(d.tick())
+}
+
+// signedOn reports whether this member's last signature m is consistent with the given blocks. That is also the case if
+// m was superseded: its log was sealed before m had a quorum, and blocks of a later log now cover that size.
+func signedOn(m commit.Signed, from *state.State, blocks []*commit.Pending) bool {
+	if m.Size < from.Size() {
+		return true // already compared
+	}
+	states := []*state.State{from}
+	for _, b := range blocks {
+		states = append(states, b.State)
+	}
+	for _, s := range states {
+		if s.Size() >= m.Size {
+			return s.Channel().Log > m.Log || s.Size() == m.Size && s.Root() == m.Root
+		}
+	}
+	return false
+}
+
+// answerRecorded answers the clients that wait for transactions which became final by catching up, and removes the
+// pending revocations among those transactions.
+func (d *driver) answerRecorded() {
+	for _, id := range d.waiters.transactions() {
+		if res, err := d.store.Result(context.Background(), id); err == nil {
+			d.waiters.answer(id, answer{result: res})
+		}
+	}
+	d.revocations.RemoveDecided()
+}
+
+// publish makes a new checkpoint visible to readers.
+func (d *driver) publish(note []byte, st *state.State) error {
+	return cmp.Or(d.store.Publish(note, st), d.failure.cause())
+}
+
+// flushCheckpoint writes the newest checkpoint to its file. The loop calls it when idle.
+func (d *driver) flushCheckpoint() {
+	if d.failure.cause() != nil {
+		return
+	}
+	if err := d.store.Flush(); err != nil {
+		d.cfg.Log.Error("the node has failed and is stopping", "err", d.failure.fail(err))
+	}
+}

@@ -1,0 +1,161 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+)
+
+// ErrKeys means that the node lacks a private key that the active member set assigns to this member.
+var ErrKeys = errors.New("this node lacks a key that the member set requires")
+
+// MemberKeys are additional keys of this member, for a future or a previous member set. The node signs with a key from
+// the height at which a member set that lists the key becomes active.
+type MemberKeys struct {
+	Log, Cosigning, Block crypto.Signer // any may be nil
+}
+
+// A keyring picks this member's Ed25519 keys for a member set. It is safe for concurrent use.
+type keyring struct {
+	cfg    *Config
+	roster *roster
+
+	patience context.Context // ends when the loop must stop waiting for a key
+}
+
+// keysFor returns all of this member's private keys for a purpose. They wait for a hardware module that is away.
+func (ring *keyring) keysFor(purpose uint64) (out []crypto.Signer) {
+	add := func(k crypto.Signer) {
+		if k != nil {
+			out = append(out, ring.withRetries(k))
+		}
+	}
+	all := append([]MemberKeys{{ring.cfg.LogKey, ring.cfg.CosigningKey, ring.cfg.BlockKey}}, ring.cfg.More...)
+	for _, k := range all {
+		switch purpose {
+		case ledger.KeyLog:
+			add(k.Log)
+		case ledger.KeyCosigning:
+			add(k.Cosigning)
+		case ledger.KeyBlock:
+			add(k.Block)
+		}
+	}
+	return out
+}
+
+// keyIn returns this member's private key for a purpose in the set m. It returns nil if the member is not in m or the
+// node lacks the key.
+func (ring *keyring) keyIn(m *ledger.MemberSet, purpose uint64) crypto.Signer {
+	row := m.ByName(ring.cfg.Member)
+	if row == nil {
+		return nil
+	}
+	for _, k := range ring.keysFor(purpose) {
+		if bytes.Equal(ledger.Ed25519SPKI(k.Public().(ed25519.PublicKey)), row.Keys[purpose]) {
+			return k
+		}
+	}
+	return nil
+}
+
+// haveKeys returns ErrKeys if the node lacks a key that the newest verified member set assigns to this member. A node
+// that is not yet a member needs no keys.
+func (ring *keyring) haveKeys() error {
+	m := ring.roster.sets.Load().newest
+	if m.ByName(ring.cfg.Member) == nil {
+		return nil
+	}
+	for purpose, name := range map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block"} {
+		if ring.keyIn(m, purpose) == nil {
+			return fmt.Errorf("%w: the %s key of %s in member set %d", ErrKeys, name, ring.cfg.Member, m.Number)
+		}
+	}
+	return nil
+}
+
+// note formats a checkpoint as a signed note with the given cosignatures and this member's log signature. If its log
+// key changes with this state, it signs with both keys.
+func (ring *keyring) note(cp tlog.Checkpoint, cosigners []tlog.Signature, st *state.State) ([]byte, error) {
+	electors, after, err := final.SetsOf(st)
+	if err != nil {
+		return nil, err
+	}
+	var sigs []tlog.Signature
+	var last ed25519.PublicKey
+	for _, m := range []*ledger.MemberSet{electors, after} {
+		key := ring.keyIn(m, ledger.KeyLog)
+		if key == nil || last.Equal(key.Public()) {
+			continue
+		}
+		sig, err := cp.Sign(cp.Origin, key)
+		if err != nil {
+			return nil, fmt.Errorf("signing a checkpoint: %w", err)
+		}
+		sigs, last = append(sigs, sig), key.Public().(ed25519.PublicKey)
+	}
+	switch {
+	case last == nil && electors.ByName(ring.cfg.Member) == nil && after.ByName(ring.cfg.Member) == nil:
+		// The remaining members publish later heights.
+		return nil, fmt.Errorf("%w by member set %d", ErrRemoved, electors.Number)
+	case last == nil:
+		return nil, fmt.Errorf("this node lacks its log key for member set %d", after.Number)
+	}
+	return tlog.FormatNote(cp, append(sigs, cosigners...)), nil
+}
+
+// retryKeyAfter is the pause before the node asks a key again.
+const retryKeyAfter = 250 * time.Millisecond
+
+// A retryingKey is an Ed25519 key outside the process. It asks the key until it gets a valid signature or the node
+// closes.
+//
+// The loop waits meanwhile, as it does for a disk that hangs. Readers keep their views, revocations are still accepted
+// as pending, and a leader gives way. Running on would gain nothing, because the node can neither vote nor publish a
+// checkpoint without its keys.
+type retryingKey struct {
+	crypto.Signer
+	log      *slog.Logger
+	patience context.Context
+}
+
+// withRetries returns a key that fails only when the node closes.
+func (ring *keyring) withRetries(key crypto.Signer) crypto.Signer {
+	if _, inMemory := key.(ed25519.PrivateKey); inMemory {
+		return key
+	}
+	return retryingKey{key, ring.cfg.Log, ring.patience}
+}
+
+// Sign implements crypto.Signer.
+func (k retryingKey) Sign(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
+	for first := true; ; first = false {
+		sig, err := k.Signer.Sign(random, message, opts)
+		if err == nil && !ed25519.Verify(k.Public().(ed25519.PublicKey), message, sig) {
+			err = errors.New("the key made an invalid signature")
+		}
+		switch {
+		case err == nil && !first:
+			k.log.Warn("the key signs again, and this member resumes")
+			return sig, nil
+		case err == nil:
+			return sig, nil
+		case first:
+			k.log.Error("a key does not sign, and this member waits for it", "err", err)
+		}
+		if !sleep(k.patience, retryKeyAfter, nil) {
+			return nil, err
+		}
+	}
+}

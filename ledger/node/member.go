@@ -1,0 +1,197 @@
+// Package node runs a [Member] or a [Replica] of one channel. A member accepts transactions, performs the disk and
+// network operations that ledger/commit asks for, and answers readers. DESIGN.md describes its parts, the data flow and
+// every crash point.
+//
+// A result that Submit returns is durable and stays provable. Readers see only final state. If the disk fails, the node
+// stops instead of guessing. Decisions that belong to ledger/state or ledger/commit must never be made here.
+//
+// One goroutine, called "the loop" in this package, owns the commit machine and performs the writes.
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/node/pending"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
+)
+
+// A Member is the running node of a member. It implements record.Reader and ledger.Submitter, and is safe for
+// concurrent use. It connects the parts that do the work, and starts and stops them. No part refers to it.
+type Member struct {
+	*final.Reader
+	*contracts
+
+	cfg         *Config
+	store       *final.Store
+	continued   *continued
+	loop        *loop
+	tasks       *tasks
+	tips        *tips
+	parsed      *parseCache
+	revocations *pending.Revocations
+	waiters     *waiters
+	failure     *failure
+	roster      *roster
+	keyring     *keyring
+	peers       *peers
+	exchange    *exchange
+	evidence    *evidence
+	ordering    *ordering
+	guard       *guard
+	postQuantum *postQuantum
+	driver      *driver
+	catchUp     *catchUp
+	intake      *intake
+	watchdog    *watchdog
+
+	app    app          // the template for the application of each log's orderer
+	server *http.Server // serves the peers
+	// following has the goroutines that must end before the orderer, because they may start one or wait for a key.
+	following *tasks
+	started   time.Time
+	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
+	closed    atomic.Bool
+}
+
+var _ ledger.Submitter = (*Member)(nil)
+
+// Close stops accepting transactions, finishes the current block and closes the node's files. Waiting clients get
+// ledger.ErrStopping, although their transactions may still be committed. Later calls do nothing.
+func (m *Member) Close() error {
+	if m.closed.Swap(true) {
+		return nil
+	}
+	m.store.StopServing()
+	m.following.stop()
+	var errs []error
+	if engine := m.ordering.raft(); engine != nil {
+		errs = append(errs, engine.Close()) // A leader needs the loop and the network to hand over.
+	}
+	m.tasks.cancel()
+	// These errors only concern closed connections, and peers retry.
+	_ = m.server.Close()
+	_ = m.cfg.Network.Close()
+	m.loop.stop()
+	m.waiters.answerAll(ledger.ErrStopping)
+	m.tasks.stop()
+	m.tips.replace(nil)
+	return errors.Join(append(errs, m.guard.close(), m.driver.closeSigner(), m.store.Close())...)
+}
+
+// onTick performs the periodic work of all parts. It runs on the loop.
+func (m *Member) onTick() {
+	m.driver.onTick()
+	seen := m.driver.observe()
+	m.watchdog.retryRevocations(seen) // revocations are resent and expire even before the node may sign
+	if seen.signing {
+		m.watchdog.watchLeader(seen)
+		m.catchUp.ifStalled(seen)
+		m.evidence.process()
+	}
+}
+
+// Ready waits until the node can answer readers, which requires a checkpoint that a quorum has cosigned.
+func (m *Member) Ready(ctx context.Context) error {
+	return awaitReady(ctx, m.store, m.failure, m.tasks)
+}
+
+// Failure waits until the node has failed and returns the cause, or returns nil if ctx ends first. A failed node serves
+// final state but accepts no transactions. The caller should close and reopen it.
+func (m *Member) Failure(ctx context.Context) error { return m.failure.wait(ctx) }
+
+// Submit implements ledger.Submitter.
+func (m *Member) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
+	return m.intake.submit(ctx, submission)
+}
+
+// DryRun implements ledger.Submitter. It uses the newest executed state.
+func (m *Member) DryRun(ctx context.Context, submission []byte) ([]ledger.Verdict, error) {
+	// The block that the loop is executing may be final at the member that the client asked before.
+	if err := m.loop.await(ctx); err != nil {
+		return nil, err
+	}
+	return m.dryRun(ctx, submission, func(try func(*state.State) error) error {
+		t, err := m.tips.acquire()
+		if err != nil {
+			return err
+		}
+		defer t.Release()
+		return try(t.headState(ctx))
+	})
+}
+
+// RevocationPending reports whether an accepted revocation that is not yet final covers the certificate at a log index,
+// and since when.
+func (m *Member) RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error) {
+	return m.revocations.Covers(ctx, index)
+}
+
+// PendingVersion returns a counter that changes whenever a result of RevocationPending may have changed.
+func (m *Member) PendingVersion() uint64 { return m.revocations.Version() }
+
+// AwaitPostQuantum waits until post-quantum reads see everything that is final now. It gives up after two seconds, and
+// at once if the members have already failed to cosign for that long. Such reads then see an older checkpoint, or fail.
+func (m *Member) AwaitPostQuantum(ctx context.Context) { m.postQuantum.await(ctx) }
+
+// Handover returns the receipt of the first epoch that names the member set with the given number. A quorum of the set
+// before has cosigned its checkpoint with ML-DSA. If none has within two seconds, the error has the code
+// reason.HandoverUnproved. It is ledger.ErrNotFound for the first set and for an unknown one.
+func (m *Member) Handover(ctx context.Context, number uint64) ([]byte, error) {
+	return m.postQuantum.handoverReceipt(ctx, number)
+}
+
+// followLog starts a new orderer whenever a new log opens, until ctx ends.
+func (m *Member) followLog(ctx context.Context) {
+	for {
+		select {
+		case <-m.ordering.logChanged:
+		case <-ctx.Done():
+			return
+		}
+		if err := m.order(ctx); err != nil && ctx.Err() == nil {
+			m.cfg.Log.Error("the node has failed and is stopping", "err", m.failure.fail(err))
+		}
+	}
+}
+
+// order starts the orderer of the open log, after stopping that of an earlier log. It does nothing if the right one is
+// running.
+func (m *Member) order(ctx context.Context) error {
+	if m.driver.diverged.Load() {
+		return nil // a running orderer continues, but its blocks have no effect
+	}
+	log, last, err := m.driver.openLog(ctx)
+	if err != nil || m.ordering.runs(log) {
+		return err
+	}
+	m.ordering.retire(last)
+	// Notify the machine even if no orderer was running, because the log may have opened while the node was starting.
+	if err := m.driver.feed(ctx, commit.Begun{Log: log}); err != nil {
+		return err
+	}
+	if log < m.continued.Log {
+		return nil // As a leader in this log, the member could sign a header that conflicts with one that it has lost.
+	}
+	from, err := onLoop(ctx, m.loop, func() (origin, error) { return m.driver.originOf(log) })
+	if errors.Is(err, errOpeningUnknown) {
+		m.cfg.Log.Info("waiting for a peer to send the log's opening", "log", log)
+		return nil // order is called again when the opening arrives
+	}
+	if err != nil {
+		return err
+	}
+	app := m.app
+	app.log, app.start = log, from.start
+	pool := order.PoolConfig{Classify: m.parsed.classify, Work: m.parsed.work, Weight: m.parsed.weight,
+		Account: m.intake.poolAccount, Pause: m.driver.pauseCalls}
+	return m.ordering.start(ctx, log, from.members, app, pool)
+}

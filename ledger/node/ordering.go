@@ -1,0 +1,184 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/peer"
+)
+
+// Each log has its own orderer, with its own directory, Raft terms and connections. When the next log opens, the node
+// stops the previous orderer, notifies the commit machine, and starts a new orderer at the start of the new log.
+
+// ordering holds the engine of the open log. Any goroutine may use the engine, but only one at a time replaces it.
+type ordering struct {
+	cfg      *Config
+	failure  *failure
+	roster   *roster
+	peers    *peers
+	evidence *evidence
+
+	current    atomic.Pointer[logEngine] // nil between two logs
+	logChanged chan struct{}             // signals that the open log may have changed
+	outgoing   []string                  // leaders of sealed logs; owned by the goroutine that replaces the engine
+}
+
+// logEngine is the engine of one log.
+type logEngine struct {
+	log      uint64
+	raft     *order.Raft
+	outgoing []string // leaders of earlier sealed logs, which this member avoids electing
+}
+
+// raft returns the engine of the open log, or nil between two logs.
+func (o *ordering) raft() *order.Raft {
+	if engine := o.current.Load(); engine != nil {
+		return engine.raft
+	}
+	return nil
+}
+
+// submit passes a transaction to the engine. It returns order.ErrBusy between two logs.
+func (o *ordering) submit(ctx context.Context, tx []byte) error {
+	if engine := o.raft(); engine != nil {
+		return engine.Submit(ctx, tx)
+	}
+	return fmt.Errorf("the orderer is being started: %w", order.ErrBusy)
+}
+
+func (o *ordering) status() order.Status {
+	if engine := o.raft(); engine != nil {
+		return engine.Status()
+	}
+	return order.Status{Engine: "none", Tolerates: "nothing", Error: "the orderer is being started"}
+}
+
+// runs reports whether the engine of a log is running.
+func (o *ordering) runs(log uint64) bool {
+	engine := o.current.Load()
+	return engine != nil && engine.log == log
+}
+
+// retire stops the engine of a sealed log, if one runs. The argument is the last log that this member wanted sealed.
+func (o *ordering) retire(last stalled) {
+	old := o.current.Swap(nil)
+	if old == nil {
+		return
+	}
+	// This member had not asked for the seal, or knew no leader when it did.
+	if last.log != old.log || last.leader == "" {
+		last.leader = old.raft.Status().Leader
+	}
+	o.avoidLeader(last.leader)
+	if err := old.raft.Retire(); err != nil {
+		o.cfg.Log.Info("stopping the orderer of a sealed log", "log", old.log, "err", err)
+	}
+}
+
+// signalLogChange asks followLog to check that the running orderer belongs to the open log.
+func (o *ordering) signalLogChange() {
+	select {
+	case o.logChanged <- struct{}{}:
+	default:
+	}
+}
+
+// removeOldOrderers deletes the files of the orderers of earlier logs. They never run again once the new opening is
+// durable, and Raft's database never shrinks. The next start removes whatever an error or a crash leaves behind.
+func (o *ordering) removeOldOrderers(open uint64) {
+	if open == 0 {
+		return
+	}
+	dir := path.Join(o.cfg.Dir, layout.Orderer)
+	names, err := o.cfg.FS.List(dir)
+	for _, name := range names {
+		log, err2 := strconv.ParseUint(name, 10, 64)
+		if err2 != nil {
+			log = 0 // the files of log 0 are directly in dir
+		}
+		if log < open && name != layout.Rejoin {
+			err = errors.Join(err, o.cfg.FS.RemoveAll(path.Join(dir, name)))
+		}
+	}
+	if err != nil {
+		o.cfg.Log.Info("removing the orderer files of sealed logs", "err", err)
+	}
+}
+
+// avoidLeader records the leader of a sealed log, so that this member avoids electing it in the next log for a while.
+// That leader may have stalled the log, although there is no proof. The list keeps only the most recent leaders, as
+// many as can be dishonest. It is copied because the old engine still uses it.
+func (o *ordering) avoidLeader(leader string) {
+	set := o.roster.members()
+	o.outgoing = slices.DeleteFunc(slices.Clone(o.outgoing), func(name string) bool { return name == leader })
+	if leader != "" {
+		o.outgoing = append(o.outgoing, leader)
+	}
+	o.outgoing = o.outgoing[max(0, len(o.outgoing)-(len(set.Members)-int(set.Quorum))):]
+}
+
+// start starts the engine of a log that begins with the given members, and removes the files of earlier ones.
+func (o *ordering) start(ctx context.Context, log uint64, first *ledger.MemberSet, app order.App,
+	pool order.PoolConfig) error {
+	if o.cfg.orders != nil {
+		app = o.cfg.orders(app)
+	}
+	dir := path.Join(o.cfg.Dir, layout.OrdererOf(log))
+	if err := durablefs.MkdirAll(o.cfg.FS, o.cfg.Dir, dir); err != nil {
+		return err
+	}
+	rejoin := layout.Rejoin
+	if log > 0 {
+		rejoin = path.Join("..", rejoin) // Init wrote the marker without knowing which log is open
+	}
+	protocol := peer.RaftOf(log)
+	dial := func(ctx context.Context, member string) (net.Conn, error) {
+		return o.cfg.Network.Dial(ctx, protocol, member)
+	}
+	if o.cfg.dial != nil {
+		dial = o.cfg.dial(log, dial)
+	}
+	engine := order.NewRaft(order.RaftConfig{
+		Dir: dir, Storage: o.cfg.Storage, Rejoin: rejoin, Pool: pool,
+		Self: o.cfg.Member, Members: first.Names(), Quorum: int(first.Quorum),
+		Now: o.roster.engineMembers, Known: o.roster.engineKnown,
+		Banned: o.evidence.isBannedMember, Outgoing: o.outgoing,
+		Listen: o.cfg.Network.Streams(protocol), Dial: dial, Forward: o.peers.forward, Position: o.peers.position(log),
+		Heartbeat: o.cfg.Heartbeat, Snapshot: o.cfg.Entries,
+		Log: o.cfg.Log, Failed: func(err error) { _ = o.failure.fail(err) },
+	})
+	if err := engine.Start(ctx, app); err != nil {
+		return errors.Join(err, engine.Close())
+	}
+	o.current.Store(&logEngine{log: log, raft: engine, outgoing: o.outgoing})
+	o.removeOldOrderers(log)
+	return nil
+}
+
+// leaderView identifies a leader and its view (Raft term).
+type leaderView struct {
+	leader string
+	view   uint64
+}
+
+func (o *ordering) leaderView() leaderView {
+	s := o.status()
+	return leaderView{s.Leader, s.View}
+}
+
+// poolIfLeader adds a transaction to the pool if this member leads.
+func (o *ordering) poolIfLeader(raw []byte) {
+	if engine := o.raft(); engine != nil {
+		_ = engine.Forwarded(raw) // The next round tries again.
+	}
+}

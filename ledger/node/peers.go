@@ -1,0 +1,132 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// peers makes this member's requests to the other members, and remembers what their answers have shown. It is safe for
+// concurrent use.
+type peers struct {
+	cfg       *Config
+	store     *final.Store
+	continued *continued
+	tasks     *tasks
+	failure   *failure
+	roster    *roster
+
+	http            *http.Client
+	unauthenticated *http.Client
+	clocks          clocks
+	versions        peerVersions
+	heads           peerHeads
+}
+
+// wrapClient applies Config.WrapExchange to a client.
+func (cfg *Config) wrapClient(client *http.Client) *http.Client {
+	if cfg.WrapExchange != nil {
+		client.Transport = cfg.WrapExchange(client.Transport)
+	}
+	return client
+}
+
+func (p *peers) post(ctx context.Context, peer, path string, body []byte, limit int64) ([]byte, error) {
+	return p.do(ctx, http.MethodPost, peer, path, body, limit)
+}
+
+func (p *peers) do(ctx context.Context, method, peer, path string, body []byte, limit int64) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+peer+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", octetStream)
+	req.Header.Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
+	resp, err := p.http.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	p.clocks.note(peer, resp.Header.Get("Date"))
+	p.versions.note(peer, resp.Header.Get(headerProtocolVersion))
+	return readAnswer(resp, peer, limit)
+}
+
+// getUnauthenticated fetches path from a peer's address without authenticating the server. The caller must verify the
+// result.
+func (p *peers) getUnauthenticated(ctx context.Context, peer, path string, limit int64) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+peer+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := p.unauthenticated.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	return readAnswer(resp, peer, limit)
+}
+
+func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
+	if resp.StatusCode != http.StatusOK {
+		return nil, problem.Read(resp)
+	}
+	data, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err == nil && int64(len(data)) > limit {
+		err = fmt.Errorf("the response of %s exceeds %d bytes", peer, limit)
+	}
+	return data, err
+}
+
+// forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
+// unable to accept the transaction.
+func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
+	_, err := p.post(ctx, leader, pathSubmit, tx, 1<<10)
+	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted || code == reason.RateLimited) || err != nil && !ok {
+		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
+	}
+	return err
+}
+
+// clockWrong returns an error if this node's clock disagrees with most other members' clocks.
+func (p *peers) clockWrong() error {
+	return p.clocks.wrong(p.cfg.Now(), len(p.roster.members().Members))
+}
+
+// broadcastRevocation sends a revocation to every other member. Each records it as pending and submits it to the
+// orderer.
+func (p *peers) broadcastRevocation(raw []byte) {
+	for _, peer := range p.roster.others() {
+		p.tasks.start(func() { p.sendRevocations(peer, raw) })
+	}
+}
+
+// sendRevocations forwards revocations to a peer. It stops at the first network error, because the peer will receive
+// the rest in a retry or in the leader's block.
+func (p *peers) sendRevocations(peer string, raws ...[]byte) {
+	for _, raw := range raws {
+		ctx, cancel := context.WithTimeout(p.tasks.ctx, peerPostTimeout)
+		_, err := p.do(ctx, http.MethodPost, peer, pathRevocation, raw, 1<<10)
+		cancel()
+		if err == nil {
+			continue
+		}
+		p.cfg.Log.Debug("cannot send a revocation to peer", "peer", peer, "err", err)
+		if _, refused := errors.AsType[*reason.Error](err); !refused {
+			return
+		}
+	}
+}
+
+const peerPostTimeout = 5 * time.Second
