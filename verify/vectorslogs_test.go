@@ -235,6 +235,7 @@ func (s *suite) continuations() {
 		{"the receipt of the last kept entry", "good", 0, index + 1, 0},
 		{"the receipt of the first new entry", "good", 4, index, 0},
 		{"a lost receipt of the same log", "receipt-mismatch", 4, index, uint64(asOf) + 1},
+		{"a lost receipt of a later log", "receipt-mismatch", 5, index, uint64(asOf) + 1},
 		{"a new receipt of the same log", "good", 4, index, uint64(asOf)},
 	} {
 		other := continued(ledger.Continuation{Log: 4, Size: c.kept, Time: c.time})

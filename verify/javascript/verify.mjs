@@ -400,7 +400,7 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     if (publishedOnly) return "published";
     need(statusFile !== null, "status-not-checked");
     const { bits, time, log, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
-    need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || (p.log === later && p.time < at)) && p.index >= kept), "receipt-mismatch");
+    need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || p.time < at) && p.index >= kept), "receipt-mismatch");
     // The status may be that of a lost entry at the same index.
     need(p.log < log + 4n, "index-not-covered");
     need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(8) >= op.get(4).get(10), "index-not-covered");

@@ -330,7 +330,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         need(status_file is not None, "status-not-checked")  # check
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
         bits, when, revocations, epoch, status_log = kind(policy, status_file, log_index)
-        need(not any((log, cosigned) < (later, at) and log_index >= kept for later, kept, at in epoch.get(10, [])), "receipt-mismatch")  # check
+        need(not any((log < later or cosigned < at) and log_index >= kept for later, kept, at in epoch.get(10, [])), "receipt-mismatch")  # check
         need(log < status_log + 4, "index-not-covered")  # check
         need(decode(epoch[1][0], HEADER, "not-an-epoch")[8] >= published[4][10], "index-not-covered")  # check
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
