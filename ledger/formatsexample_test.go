@@ -3,6 +3,7 @@ package ledger_test
 import (
 	"bytes"
 	"crypto/ed25519"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"strings"
@@ -318,11 +319,14 @@ func (e *example) memory(t testing.TB) {
 		t.Fatal("the example's cosignature does not verify")
 	}
 	record := map[uint64]any{1: 1, 2: b.Header.Channel[:], 3: 0, 4: 1, 5: cp.Size, 6: cp.Root[:], 7: b.Hash[:],
-		8: at, 9: sigs[1].Bytes}
+		8: at, 9: sigs[1].Bytes, 11: 2}
 	sum := ledger.Sum(ledger.Encode(record))
 	record[12] = sum[:]
 	raw := ledger.Encode(record)
-	if _, err := cosign.Parse(raw, b.Header.Channel, func(uint64) string { return cp.Origin }, e.policy.Witnesses[0].Key); err != nil {
+	file := make([]byte, cosign.MaxFile)
+	binary.BigEndian.PutUint32(file, uint32(len(raw)))
+	copy(file[4:], raw)
+	if _, err := cosign.Parse(file, b.Header.Channel, func(uint64) string { return cp.Origin }, e.policy.Witnesses[0].Key); err != nil {
 		t.Fatal(err)
 	}
 	e.hex("signer-memory", raw)

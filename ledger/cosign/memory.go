@@ -56,16 +56,16 @@ type Config struct {
 type Signer struct {
 	cfg Config
 	Memory
-	slots bool     // the file has the two-slot format
-	file  vfs.File // the two-slot file, opened on the first write in place
-	err   error    // set after a failed write, when the file's content is unknown
+	exists bool     // the file has been created
+	file   vfs.File // opened on the first write in place
+	err    error    // set after a failed write, when the file's content is unknown
 }
 
 // Memory is the content of the signer memory.
 type Memory struct {
 	last     *commit.Signed
 	promises *commit.Promises
-	sequence uint64 // the record's sequence number; 0 if there are no promises
+	sequence uint64 // the record's sequence number
 }
 
 // Last returns the newest cosigned statement, or nil.
@@ -74,20 +74,19 @@ func (m *Memory) Last() *commit.Signed { return m.last }
 // Promises returns the member's promises, or nil if it has made none.
 func (m *Memory) Promises() *commit.Promises { return m.promises }
 
-// record is the signer memory in canonical CBOR. A version 1 record is the whole file. Version 2 records are stored in
-// the slots of a fixed-size file.
+// record is the signer memory in canonical CBOR. Records are stored in the slots of a fixed-size file.
 type record struct {
-	Version   uint64           `cbor:"1,keyasint"` // 1, or 2 if there are promises
+	Version   uint64           `cbor:"1,keyasint"` // 1
 	Channel   ledger.Hash      `cbor:"2,keyasint"`
 	Log       uint64           `cbor:"3,keyasint"`
 	Height    uint64           `cbor:"4,keyasint"`
-	Size      uint64           `cbor:"5,keyasint"` // 0 if nothing is cosigned yet (version 2 only)
+	Size      uint64           `cbor:"5,keyasint"` // 0 if nothing is cosigned yet
 	Root      ledger.Hash      `cbor:"6,keyasint"`
 	Header    ledger.Hash      `cbor:"7,keyasint"`
 	Time      uint64           `cbor:"8,keyasint"`
 	Signature []byte           `cbor:"9,keyasint"`
 	Promises  *commit.Promises `cbor:"10,keyasint,omitempty"`
-	Sequence  uint64           `cbor:"11,keyasint,omitempty"` // counts from 1 (version 2 only)
+	Sequence  uint64           `cbor:"11,keyasint"` // counts from 1
 	// Sum is the SHA-256 of the record without this field. It is needed because Signature does not cover all fields.
 	Sum []byte `cbor:"12,keyasint,omitempty"`
 }
@@ -119,7 +118,7 @@ func Open(cfg Config) (*Signer, error) {
 	for _, key := range s.VKeys() { // the last signature may be by a key that has since been replaced
 		var m *Memory
 		if m, err = Parse(raw, cfg.Channel, cfg.Origin, key); err == nil {
-			s.Memory, s.slots = *m, isSlots(raw)
+			s.Memory, s.exists = *m, true
 			if err := s.store(s.record(cfg.Channel)); err != nil {
 				return nil, errors.Join(fmt.Errorf("syncing the signer memory: %w", err), s.Close())
 			}
@@ -152,7 +151,7 @@ func blockKeyID(k crypto.Signer) ledger.Hash {
 // Parse decodes a signer memory file and verifies the cosignature in it. Only a memory with promises may lack a
 // cosignature, because the file is created by the first signature.
 func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key tlog.VKey) (*Memory, error) {
-	r, err := read(raw)
+	r, err := newest(raw)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +163,7 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 		if err := checkForm(m.promises); err != nil {
 			return nil, err
 		}
-		if empty := (record{Version: 2, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: r.Sequence}); bytes.Equal(empty.sum(), r.Sum) {
+		if empty := (record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: r.Sequence}); bytes.Equal(empty.sum(), r.Sum) {
 			return m, nil
 		}
 	}
@@ -179,29 +178,11 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 
 // ParsePromises returns the promises in a signer memory file, or nil if it has none. It verifies no signature.
 func ParsePromises(raw []byte) (*commit.Promises, error) {
-	r, err := read(raw)
+	r, err := newest(raw)
 	if err != nil {
 		return nil, err
 	}
 	return r.Promises, nil
-}
-
-// read returns the current record of a signer memory file.
-func read(raw []byte) (*record, error) {
-	if isSlots(raw) {
-		return newest(raw)
-	}
-	var r record
-	if err := ledger.Decode(raw, &r); err != nil {
-		return nil, err
-	}
-	if !bytes.Equal(r.Sum, r.sum()) {
-		return nil, errors.New("the file is damaged: checksum mismatch")
-	}
-	if r.Version != 1 || r.Promises != nil || r.Sequence != 0 {
-		return nil, errors.New("the record has an unsupported version")
-	}
-	return &r, nil
 }
 
 // checkForm checks that the votes in p are within the limit and in ascending order.
@@ -242,9 +223,7 @@ func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 	if err := s.signPromises(&o, &out); err != nil {
 		return commit.Remembered{}, err
 	}
-	if next.promises != nil {
-		next.sequence++
-	}
+	next.sequence++
 	// If the node crashes before this write is durable, no peer has seen the signatures. If it crashes afterwards,
 	// re-execution must produce this root, and signing the votes and the seal again gives the same bytes.
 	if err := s.store(next.record(s.cfg.Channel)); err != nil {
@@ -257,9 +236,6 @@ func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 
 func (m *Memory) record(channel ledger.Hash) record {
 	r := record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: m.sequence}
-	if m.promises != nil {
-		r.Version = 2
-	}
 	if l := m.last; l != nil {
 		r.Log, r.Height, r.Size, r.Root, r.Header, r.Time, r.Signature = l.Log, l.Height, l.Size, l.Root, l.Header, l.Time, l.Signature.Bytes
 	}

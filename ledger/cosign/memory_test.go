@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto"
 	"crypto/ed25519"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -147,10 +148,10 @@ func TestNeverContradicts(t *testing.T) {
 	}
 }
 
-// TestRefusesSecondRootAtOneSize checks that nothing but the root needs to differ for a refusal. It covers both file
-// formats, a restart, and a member that has replaced its key.
+// TestRefusesSecondRootAtOneSize checks that nothing but the root needs to differ for a refusal. It covers a memory with
+// promises, a restart, and a member that has replaced its key.
 func TestRefusesSecondRootAtOneSize(t *testing.T) {
-	for name, promises := range map[string]*commit.Promises{"one member": nil, "several members": {}} {
+	for name, promises := range map[string]*commit.Promises{"no promises": nil, "promises": {}} {
 		t.Run(name, func(t *testing.T) {
 			cfg := config(mem(t), true)
 			cfg.Keys = append(cfg.Keys, ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32)))
@@ -324,7 +325,8 @@ func TestOpenedMemoryIsDurable(t *testing.T) {
 	}
 }
 
-// TestEveryBitCounts checks that a memory with a flipped bit or a wrong length does not parse.
+// TestEveryBitCounts checks that a memory with a wrong length, or with a bit flipped in both copies of its only record,
+// does not parse.
 func TestEveryBitCounts(t *testing.T) {
 	fs := mem(t)
 	if _, err := sign(open(t, fs, true), statement(5)); err != nil {
@@ -341,9 +343,11 @@ func TestEveryBitCounts(t *testing.T) {
 	if err := parse(raw); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 8 * len(raw) {
+	const first, second = 32 << 10, 48 << 10 // the offsets of the copies
+	for i := range 8 * (4 + binary.BigEndian.Uint32(raw[first:])) {
 		b := bytes.Clone(raw)
-		b[i/8] ^= 1 << (i % 8)
+		b[first+i/8] ^= 1 << (i % 8)
+		b[second+i/8] ^= 1 << (i % 8)
 		if parse(b) == nil {
 			t.Errorf("a flip of bit %d in byte %d is not detected", i%8, i/8)
 		}

@@ -259,9 +259,6 @@ func TestDamagedSector(t *testing.T) {
 		b := bytes.Clone(raw)
 		b[at] ^= 0x10
 		m, err := cosign.Parse(b, ledger.Hash{7}, origin, vkey())
-		if at == 0 {
-			continue // the first byte identifies the file format
-		}
 		if err != nil || !bytes.Equal(ledger.Encode(m.Promises()), want) {
 			t.Fatalf("byte %d: %v", at, err)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// When members vote, the memory is written twice per block and each write delays the block. Replacing the file costs
-// two fsyncs and a rename (2 to 10 ms), so the memory is then a fixed-size file that is written in place with one
+// The memory is written twice per block and each write delays the block. Replacing the file costs
+// two fsyncs and a rename (2 to 10 ms), so the memory is a fixed-size file that is written in place with one
 // fsync.
 //
 // The file has two slots that are written alternately, so a torn write never destroys the newest record that a peer has
@@ -23,9 +23,6 @@ const (
 	slotSize = 2 * copySize
 	fileSize = 2 * slotSize
 )
-
-// isSlots reports whether a memory file has the two-slot format. A version 1 file starts with a CBOR map instead.
-func isSlots(raw []byte) bool { return len(raw) == fileSize && raw[0] == 0 }
 
 // slotOf returns the file offset of the slot for a sequence number.
 func slotOf(sequence uint64) int64 { return int64(sequence%2) * slotSize }
@@ -43,6 +40,9 @@ func slot(record []byte) ([]byte, error) {
 
 // newest returns the intact record with the highest sequence number.
 func newest(raw []byte) (*record, error) {
+	if len(raw) != fileSize {
+		return nil, fmt.Errorf("the file is damaged: it has %d bytes, not %d", len(raw), fileSize)
+	}
 	var best *record
 	var err error
 	for at := 0; at < fileSize; at += copySize {
@@ -68,7 +68,7 @@ func newest(raw []byte) (*record, error) {
 // DamagedSlots returns the number of slots in a memory file that have one readable and one unreadable copy. The cause is a
 // damaged sector or a torn write. No data is lost, and later writes repair the slots.
 func DamagedSlots(raw []byte) (n int) {
-	if !isSlots(raw) {
+	if len(raw) != fileSize {
 		return 0
 	}
 	for at := 0; at < fileSize; at += slotSize {
@@ -93,28 +93,25 @@ func recordIn(one []byte) (*record, error) {
 	if !bytes.Equal(r.Sum, r.sum()) {
 		return nil, errors.New("checksum mismatch")
 	}
-	if r.Version != 2 || r.Sequence == 0 || r.Promises == nil {
+	if r.Version != 1 || r.Sequence == 0 {
 		return nil, errors.New("the record has an unsupported version")
 	}
 	return &r, nil
 }
 
-// store writes a record durably. The first version 2 record creates the two-slot file, replacing any version 1 file.
+// store writes a record durably. The first record creates the file.
 func (s *Signer) store(r record) error {
-	if r.Version == 1 {
-		return durablefs.Replace(s.cfg.FS, s.cfg.Path, ledger.Encode(r))
-	}
 	data, err := slot(ledger.Encode(r))
 	if err != nil {
 		return err
 	}
-	if s.file == nil && !s.slots {
+	if !s.exists {
 		whole := make([]byte, fileSize)
 		copy(whole[slotOf(r.Sequence):], data)
 		if err := durablefs.Replace(s.cfg.FS, s.cfg.Path, whole); err != nil {
 			return err
 		}
-		s.slots = true
+		s.exists = true
 		return nil
 	}
 	if s.file == nil {
