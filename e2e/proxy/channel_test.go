@@ -3,9 +3,11 @@
 package proxy
 
 import (
+	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -87,10 +89,10 @@ func createArgs(spec, out string) []string {
 		spec + ".ca-a"}
 }
 
-// sameDraft reports whether the output matches a draft made with the honest node, apart from its unique id.
+// sameDraft reports whether the output matches a draft made with the honest node, apart from its random ids.
 func (w *world) sameDraft(spec, out string) bool {
 	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--genesis", spec, "--keys", spec+".node/public", "--out", spec+".new")
-	id := regexp.MustCompile(`(?m)^(id|fingerprint) .*$`)
+	id := regexp.MustCompile(`(?m)^(id|fingerprint) .*$|; (id:|member set: SHA-256) \w+`)
 	return code == cli.ExitYes && id.ReplaceAllString(out, "") == id.ReplaceAllString(honest, "")
 }
 
@@ -143,6 +145,10 @@ func startFurtherNode(t *testing.T, config, main string) string {
 	m := testkit.Must(member.Start(t.Context(), testkit.Must(c.MemberConfig())))
 	t.Cleanup(func() { testkit.Check(t, m.Stop()) })
 	router := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		if r.Out.Body != nil { // The server closes the original when the response starts, which would end the response.
+			body, _ := io.ReadAll(r.Out.Body)
+			r.Out.Body = io.NopCloser(bytes.NewReader(body))
+		}
 		to := main
 		if strings.Contains(r.In.URL.Path+"/", "/"+c.Set.Channel+"/") {
 			to = m.URL
